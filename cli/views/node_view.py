@@ -260,7 +260,7 @@ def _ring_lines(name: str, ring: Mapping[str, Any]) -> Iterator[str]:
 def _disk_lines(name: str, disk: Mapping[str, Any]) -> Iterator[str]:
     if disk.get("upgrading"):
         yield f"{name} is upgrading the format of its data; its partitions may seem too small"
-    if disk.get("space", "ok") != "ok":
+    if disk["space"] != "ok":
         yield f"while {name} lacks space, deleted files are not kept for `dynamo undelete`"
 
 
@@ -359,7 +359,7 @@ def lack_of_space(status: Mapping[str, Any]) -> str:
     >>> print(lack_of_space({"disk": {"space": "low", "free_bytes": 3 << 30}}))
     its disk is nearly full, 3.0 GiB are free
     """
-    space = status["disk"].get("space", "ok")
+    space = status["disk"]["space"]
     if space == "ok":
         return ""
     state = "full" if space == "full" else "nearly full"

@@ -200,7 +200,7 @@ class Ledger:
             with suppress(CorruptData):
                 reference = reference_in(self.get(key) or b"")
                 if reference is None or reference.number != number:
-                    # The marker is stale: release 0.2.0 deletes files but not their markers.
+                    # The marker is stale: older disks contain markers of deleted files.
                     change.writes.append(Write(marker, None))
                 elif self.files.size(number) != reference.size_bytes:
                     change.replace(key, None)

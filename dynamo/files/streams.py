@@ -186,8 +186,8 @@ class FileWriter(io.BufferedIOBase):
 
         Without `autocommit`, the file is published by `commit` instead of `close`. The callback
         `published` runs after publishing. In the modes "xb" and "ab", publishing raises
-        `FileExistsError` if another writer came first. Only for "xb" is this check atomic, which
-        needs a majority of the path's owners.
+        `FileExistsError` if another writer came first. This check is atomic, so it needs a
+        majority of the path's owners.
         """
         if mode not in ("wb", "xb", "ab"):
             raise ValueError(f"a file in the store has no mode {mode!r}: use rb, wb, xb or ab")
@@ -195,8 +195,8 @@ class FileWriter(io.BufferedIOBase):
         if before.values and mode == "xb":
             raise FileExistsError(f"{path!r} exists already; mode 'wb' replaces it")
         self._path = path
-        self._expected = before if mode == "ab" else None
-        self._condition = conditional.ABSENT if mode == "xb" else None
+        old = files.newest(path, before) if before.values and mode == "ab" else None
+        self._condition = {"xb": conditional.ABSENT, "ab": conditional.unchanged(old)}.get(mode)
         self._autocommit = autocommit
         self._published = published
         self._upload = files.Writer(store, keep_small=autocommit)
@@ -209,8 +209,7 @@ class FileWriter(io.BufferedIOBase):
         self._error_before = sys.exception()
         self._is_open = True
         _writers.add(self)
-        if before.values and mode == "ab":
-            old = files.newest(path, before)
+        if old:
             self._write_all(files.read_range(store, old, 0, old.size_bytes))
 
     @property
@@ -285,7 +284,7 @@ class FileWriter(io.BufferedIOBase):
         # A put that raises may have been stored, so `discard` must not delete its chunks.
         if self._is_pending:
             self._is_pending = False
-            self._upload.publish(self._path, self._expected, condition=self._condition)
+            self._upload.publish(self._path, condition=self._condition)
             self._published()
 
     def discard(self) -> None:

@@ -37,23 +37,16 @@ def publish_upload(
     store: Store,
     path: str,
     manifest: Manifest,
-    expected: Reading | None = None,
     *,
     checked: bool = False,
     condition: Condition | None = None,
 ) -> None:
     """Publish a new upload at `path`, or delete its chunks if it is refused.
 
-    Raises `FileExistsError` if `path` no longer holds the `expected` values (a best-effort check)
-    or if `condition` fails (an atomic check). Pass `checked` if `check_target` was already called.
+    Raises `FileExistsError` if `condition` fails. Pass `checked` after a call of `check_target`.
     """
     try:
         before = _replaced(store, path) if checked else read_target(store, path)
-        if expected is not None and before.values != expected.values:
-            raise FileExistsError(
-                f"{path!r} was not written: another writer changed it while it was open; "
-                "open it again"
-            )
     except BaseException:
         with suppress(DynamoError):  # a cleanup error must not hide the original error
             discard(store, manifest)

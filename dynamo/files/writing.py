@@ -33,7 +33,7 @@ from dynamo.files.ranges import WINDOW_CHUNKS, WINDOWS
 from dynamo.files.reading import Progress
 from dynamo.files.routes import Routes
 from dynamo.files.targets import check_target, publish_upload
-from dynamo.store import Reading, Store
+from dynamo.store import Store
 from dynamo.system.interrupts import OneLineInterrupt
 from dynamo.system.threads import ThreadPool
 
@@ -167,7 +167,6 @@ class Writer(AbstractContextManager["Writer"]):
     def publish(
         self,
         path: str,
-        expected: Reading | None = None,
         *,
         checked: bool = False,
         condition: Condition | None = None,
@@ -177,9 +176,7 @@ class Writer(AbstractContextManager["Writer"]):
         If the lease has expired and the file is still in memory, it is uploaded again.
         """
         try:
-            publish_upload(
-                self._store, path, self.manifest, expected, checked=checked, condition=condition
-            )
+            publish_upload(self._store, path, self.manifest, checked=checked, condition=condition)
         except naming.LeaseEnded:
             if not self._kept:
                 raise
@@ -188,7 +185,7 @@ class Writer(AbstractContextManager["Writer"]):
                 again.write(self._kept)
             again.describe(self.manifest.etag, self.manifest.headers)
             self.manifest = again.manifest
-            again.publish(path, expected, checked=True, condition=condition)
+            again.publish(path, checked=True, condition=condition)
         finally:
             self._kept = b""
 

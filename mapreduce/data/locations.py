@@ -56,6 +56,15 @@ def is_url(path: str) -> bool:
     return _URL.match(path) is not None
 
 
+def check_not_collapsed(path: str) -> None:
+    """Raise `JobError` if a plain path is a URL whose slashes `pathlib.Path` has merged."""
+    if not is_url(path) and _UNCHAINED.match(path.replace(":/", "://", 1)):
+        raise JobError(
+            f"{path!r} looks like a URL that pathlib.Path has changed: pass the URL as a string, "
+            f"or write './{path}' for a local folder of that name"
+        )
+
+
 def is_open_file(path: str) -> bool:
     """Return whether a path is valid in only one process, like stdin or a shell's <(command).
 
@@ -88,6 +97,7 @@ def source_of(kind: Files, path: str) -> Source:
         return "local"
     if is_url(path):
         return "url"
+    check_not_collapsed(path)
     if path.startswith((RANGE, ITEMS)):
         return "range"
     # If a local file had this name, the client would have uploaded it under another path.

@@ -3,8 +3,9 @@
 Plain data that is sent between processes. Formats and sources both import this module.
 """
 
-from collections import Counter
-from collections.abc import Iterator
+import zlib
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Literal, Protocol
 
 import msgspec
@@ -111,6 +112,8 @@ class Slice(msgspec.Struct, frozen=True, array_like=True):
     Such a job keeps empty CSV rows, trusts the header, decodes escapes without being told to, and
     reads all versions of an archive's member.
     """
+    local_share: float = 1.0
+    """The fraction of the bytes that each of the `nodes` holds at least."""
 
     def shows(self, column: str) -> bool:
         """Return whether a column is visible to users, rather than internal to Delta."""
@@ -145,6 +148,11 @@ class Split(msgspec.Struct, frozen=True, array_like=True):
         return sum(part.size_bytes for part in self.slices)
 
     @property
+    def summary(self) -> str:
+        """What tells the split's data from other data, as far as that is known without reading."""
+        return self.content or str(self.size_bytes)
+
+    @property
     def is_scan(self) -> bool:
         """True if the split reads live store keys, so attempts may see different records."""
         return bool(self.slices) and self.slices[0].source == "scan"
@@ -154,21 +162,27 @@ class Split(msgspec.Struct, frozen=True, array_like=True):
         """The store nodes that are local to the split, best first."""
         if len(self.slices) == 1:
             return self.slices[0].nodes
-        held: Counter[str] = Counter()
+        held: dict[str, float] = defaultdict(float)
         for part in self.slices:
             for node in part.nodes:
-                held[node] += part.size_bytes
+                held[node] += part.size_bytes * part.local_share
         return local_nodes(held, self.size_bytes)
 
 
-def local_nodes(held: Counter[str], size_bytes: int) -> tuple[str, ...]:
+def summary_of_splits(splits: Iterable[Split]) -> int:
+    """Return a checksum of the summaries of all splits of a step."""
+    return zlib.crc32(" ".join(split.summary for split in splits).encode())
+
+
+def local_nodes(held: Mapping[str, float], size_bytes: int) -> tuple[str, ...]:
     """Return the nodes that hold most of `size_bytes`, and nearly as much as any other node.
 
-    >>> local_nodes(Counter(a=10, b=9, c=6), 10), local_nodes(Counter(a=4, b=3, c=3), 10)
-    (('a', 'b'), ())
+    >>> local_nodes(dict(a=9, b=10, c=6), 10), local_nodes(dict(a=4, b=3, c=3), 10)
+    (('b', 'a'), ())
     """
     enough = NEARLY * max(held.values(), default=0)
-    return tuple(node for node, size in held.most_common() if enough <= size > size_bytes / 2)
+    local = (node for node, size in held.items() if size >= enough and 2 * size > size_bytes)
+    return tuple(sorted(local, key=lambda node: -held[node]))
 
 
 class Reader(Protocol):

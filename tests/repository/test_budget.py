@@ -11,6 +11,7 @@ from tests.support.paths import ROOT
 GUARANTEES = {
     "a store node dies",
     "a host or a zone is lost",
+    "a map task runs again, and writes other keys",
     "a node is paused",
     "a writer's clock is slow",
     "a node's clock is fast",

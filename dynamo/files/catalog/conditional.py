@@ -26,13 +26,21 @@ class Condition(NamedTuple):
 
     `holds` is called with the current manifest, or with None if there is no file.
     `patience_s` limits the retries after conflicts, and is also each request's timeout.
+    `complaint` replaces the usual explanation if the condition does not hold.
     """
 
     holds: Callable[[Manifest | None], bool]
     patience_s: float = 10.0
+    complaint: str = ""
 
 
 ABSENT = Condition(lambda file: file is None)
+
+
+def unchanged(before: Manifest | None) -> Condition:
+    """Return the condition that the path still has the file `before`, or still has none."""
+    complaint = "another writer changed it while it was open; open it again"
+    return Condition(lambda file: file == before, complaint=complaint)
 
 
 class Unmet(RequestError, FileExistsError):
@@ -50,7 +58,7 @@ def check(store: Store, path: str, condition: Condition) -> tuple[list[Manifest]
     newest = next(iter(present), None)
     if not condition.holds(newest):
         why = "another writer's file exists there" if newest else "there is no file to replace"
-        raise Unmet(f"{path!r} was not written: {why}", newest)
+        raise Unmet(f"{path!r} was not written: {condition.complaint or why}", newest)
     return present, current.version
 
 

@@ -54,7 +54,7 @@ def candidates_for(operation: Operation, nodes: Nodes, *, forwards: bool) -> lis
     return candidates or (usable if forwards else [])
 
 
-def near_ones(operation: Operation, candidates: Iterable[str], nodes: Nodes) -> list[str]:
+def on_own_host(operation: Operation, candidates: Iterable[str], nodes: Nodes) -> list[str]:
     """Return the candidates that bulk work can reach without crossing the network."""
     is_bulk = operation.traffic is Traffic.BULK
     return [node for node in candidates if node in nodes.near] if is_bulk else []
@@ -98,7 +98,7 @@ def choose(
         # The put needs to learn from each owner how old the competing write is. A coordinator
         # reports its own answer soonest, so the owners take turns.
         return candidates[operation.overtaken[0].rounds % len(candidates)]
-    candidates = near_ones(operation, candidates, nodes) or candidates
+    candidates = on_own_host(operation, candidates, nodes) or candidates
     sent = {node: len(chosen.get(node, ())) for node in candidates}
     if not operation.is_large:
         for node, count in sent.items():

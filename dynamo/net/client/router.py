@@ -33,7 +33,7 @@ from dynamo.net.client.batches import CoalescedOperation, coalesce
 from dynamo.net.client.calls import Call, Operation, Outcome, share_of
 from dynamo.net.client.direct_reads import DirectReads
 from dynamo.net.client.hedged_requests import BURST, NEAR_WAIT_S, HedgedRequests
-from dynamo.net.client.node_choice import candidates_for, choose, is_arriving, near_ones
+from dynamo.net.client.node_choice import candidates_for, choose, is_arriving, on_own_host
 from dynamo.net.client.surroundings import Clock, Nodes
 from dynamo.net.client.write_window import WriteWindow
 from dynamo.net.traffic import Traffic
@@ -231,8 +231,8 @@ class Router:
                 if operation.may_await_reply(now):
                     continue
             owners = candidates_for(operation, self._nodes, forwards=False)
-            if now - asked_at < NEAR_WAIT_S and near_ones(operation, [asked], self._nodes):
-                owners = near_ones(operation, owners, self._nodes)
+            if now - asked_at < NEAR_WAIT_S and on_own_host(operation, [asked], self._nodes):
+                owners = on_own_host(operation, owners, self._nodes)
             nodes = self._hedged.by_link_speed(self._hedged.quick(owners, now), now)
             if nodes and self._hedged.spend(nodes[0], now - asked_at):
                 operation.asked[nodes[0]] = now

@@ -32,7 +32,7 @@ class Header(msgspec.Struct):
     part_bytes: int = 0
     """In a call: the part size into which to split a large answer, or 0 for no splitting."""
     release: str = ""
-    """The sender's version. A server that is too old to send it in answers has it in `status`."""
+    """The sender's version. If a server's answers lack this field, its `status` has the version."""
     protocols: dict[str, int] = {}
     """In a call: the protocol versions that the server must match; see `dynamo.release`."""
 

@@ -380,12 +380,14 @@ class Dispatcher:
         run = old
         self._discarded.append(old.id)
         try:
-            self._persist(name, lambda: call(restarts.discard, self.store, old, self.records[name]))
-            run = self._persist(
+            self._with_retries(
+                name, lambda: call(restarts.discard, self.store, old, self.records[name])
+            )
+            run = self._with_retries(
                 name, lambda: call(restarts.plan, self.store, self.records[name], self.scheduler)
             )
             self.records[name] = restarts.new_record(self.records[name], run.id)
-            self._persist(name, lambda: self.save(name))
+            self._with_retries(name, lambda: self.save(name))
         except TermOver:
             raise
         except Exception as error:
@@ -395,7 +397,7 @@ class Dispatcher:
             self.decisions.confirm()  # otherwise two leaders might both begin the new run
             self.begin(run)
 
-    def _persist(self, name: str, call: Callable[[], T]) -> T:
+    def _with_retries(self, name: str, call: Callable[[], T]) -> T:
         """Repeat a step of a job's restart during a store outage, until a user kills the job."""
 
         def show(reason: str) -> None:

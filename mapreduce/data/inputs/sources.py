@@ -65,15 +65,17 @@ class InputFile(NamedTuple):
                 return self._replace(path=path, name=name, aliases=())
         return None
 
-    def nodes_between(self, start: int, stop: int) -> tuple[str, ...]:
-        """Return the nodes that are local to a byte range, best first."""
+    def nodes_between(self, start: int, stop: int) -> tuple[tuple[str, ...], float]:
+        """Return the nodes that are local to a byte range, best first, and the last one's share."""
         first = bisect_right(self.extents, start, key=attrgetter("stop"))
         end = bisect_left(self.extents, stop, key=attrgetter("start"))
         covered = [(min(stop, to) - max(start, at), on) for at, to, on in self.extents[first:end]]
         held = Counter[str]()
         for size_bytes, nodes in sorted(covered, key=lambda overlap: -overlap[0]):
             held.update(dict.fromkeys(nodes, size_bytes))
-        return local_nodes(held, sum(size_bytes for size_bytes, _ in covered))
+        total_bytes = sum(size_bytes for size_bytes, _ in covered)
+        local = local_nodes(held, total_bytes)
+        return local, held[local[-1]] / total_bytes if local else 1.0
 
 
 def partitioned(spec: InputSpec, files: Iterable[InputFile]) -> list[hive.PartitionedFile]:

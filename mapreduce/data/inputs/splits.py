@@ -315,12 +315,14 @@ def _cut_file(
 def _make_slice(chosen: _Found, start: int, stop: int, input_format: str) -> Slice:
     file = chosen.file
     is_named = input_format == formats.FILES
+    nodes, local_share = file.nodes_between(start, stop)
     return Slice(
         file.path,
         start,
         stop,
         starts_record=start == 0,
-        nodes=file.nodes_between(start, stop),
+        nodes=nodes,
+        local_share=local_share,
         version=file.version,
         source=chosen.source,
         input=chosen.input,

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from dynamo.fencing import FencedStore
 from dynamo.store import Store
-from mapreduce.data.locations import KEYS, Files, is_url
+from mapreduce.data.locations import KEYS, Files, check_not_collapsed, is_url
 from mapreduce.data.outputs.contract import Output, PartWriter
 from mapreduce.data.outputs.home import Home
 from mapreduce.data.outputs.parts import (
@@ -55,6 +55,7 @@ def open_output(
     `kind` says whether plain paths are local or in the store. `run` is the run that writes
     the output, and `owner` the user who owns its job. See `Output` for the other arguments.
     """
+    check_not_collapsed(path)
     output = _open(kind, path, store, run, owner)
     output.update = update
     output.writer = writer

@@ -9,7 +9,7 @@ MAX_HOME_BYTES = 4 << 30
 
 @dataclass
 class Home:
-    """Shared by all output files of one attempt. By default there are no such nodes."""
+    """The home nodes of one attempt, and how many bytes all its files have stored there."""
 
     find_nodes: Callable[[], Collection[str]] = tuple
     written_bytes: int = 0

@@ -62,7 +62,7 @@ def result_type(expression: Expression, schema: Columns) -> str:
 
 
 def depends_on_null_type(expression: Expression, name: str, kind: str) -> bool:
-    """Return whether a missing `kind` of value gives another result with a zone or more places."""
+    """Return whether a null of the type `kind` would give another result in a wider type."""
     rule = dict(expression.null_rules).get((lower(name),))
     if rule in (nulls.PRESENCE, nulls.ANY_TYPE):
         return False

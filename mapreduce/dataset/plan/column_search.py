@@ -34,10 +34,18 @@ def partly_read(last: Node, *, is_taken: bool) -> dict[Names, list[Source]]:
     return {names: each for names, each in by_names.items() if not stopped.isdisjoint(each)}
 
 
-def of(sources: Sequence[Source], names: Names) -> Node:
-    """Return a pipeline with an item for each row that has any of the fields: a list of them."""
+def pipeline(sources: Sequence[Source], names: Names) -> Node:
+    """Return a pipeline that yields, for each row with any of the fields, the names that it has.
+
+    Bad records are skipped, because the action itself may never reach them.
+    """
     search = (_PresentNames(names),)
-    return Union(tuple(replace(each, conversions=search, infer_types=False) for each in sources))
+    return Union(
+        tuple(
+            replace(source, conversions=search, infer_types=False, rejects_invalid=True)
+            for source in sources
+        )
+    )
 
 
 @dataclass(frozen=True)

@@ -69,7 +69,7 @@ def range_input(count: int, per_task: int | None) -> str:
     return f"{RANGE}{count}:each={per_task or max(1, usual, -(-count // MAX_TASKS))}"
 
 
-def _has_chosen_tasks(origin: Origin) -> bool:
+def has_chosen_tasks(origin: Origin) -> bool:
     """Return whether the user has set `per_task` for a source of items or numbers."""
     if isinstance(origin, Items):
         return origin._has_chosen_tasks

@@ -20,7 +20,7 @@ _TAKE_PER_TASK = Map, FlatMap, Filter, MapValues, MapLists, MapTables, MapWholeG
 
 
 def of_maps(step: Step) -> StageHints:
-    is_chosen = all(sources._has_chosen_tasks(source.path) for source in inputs_in(step.inputs))
+    is_chosen = all(sources.has_chosen_tasks(source.path) for source in inputs_in(step.inputs))
     return _hints(chains_of(step)[0], is_chosen)
 
 

@@ -65,8 +65,9 @@ def check_columns(last: Node, options: actions.Options, *, is_taken: bool = Fals
     how |= {name: options[name] for name in _OF_READING if name in options}
     for names, readers in column_search.partly_read(last, is_taken=is_taken).items():
         unseen = names
-        while unseen and (found := _first_items(column_search.of(readers, unseen), 1, how)[0]):
-            unseen = tuple(name for name in unseen if name not in found[0])
+        while unseen:
+            first, _ = _first_items(column_search.pipeline(readers, unseen), 1, how)
+            unseen = tuple(name for name in unseen if name not in first[0]) if first else ()
 
 
 def _first_items(last: Node, count: int, options: actions.Options) -> tuple[list[Any], RunResult]:

@@ -272,7 +272,7 @@ def server_log(run: str, server: str = "", incarnation: str = "", sequence: int 
 def reducer_key(job: str, reducer: int, salt: int = 0) -> str:
     """Return a key that is stored on the same nodes as all pieces for this reducer.
 
-    The salt selects these nodes: see `mapreduce.engine.runs.salts`.
+    The salt selects these nodes: see `mapreduce.engine.plan.salts`.
 
     >>> reducer_key("wc", 2), reducer_key("wc", 2, salt=41)
     ('piece:{wc:00002}', 'piece:{wc:4100002}')

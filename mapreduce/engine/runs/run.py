@@ -18,6 +18,7 @@ from mapreduce.data.locations import is_url
 from mapreduce.data.outputs import Part
 from mapreduce.data.outputs.parts import final_name, tag_for, tagged
 from mapreduce.data.outputs.updates import KnownFiles
+from mapreduce.data.slices import summary_of_splits
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.plan.plan import ExecutionPlan
 from mapreduce.engine.plan.specs import JobSpec, MapTask, SubjobSpec, TaskSpec
@@ -102,7 +103,7 @@ class Run:
         """False if the scheduler can reuse only whole subjobs, not individual tasks."""
         self.takeovers = 0
         self.is_of_other_release = False
-        """True if another release has run the tasks, so that only the run's end is left."""
+        """True if the run began under another `worker` protocol number, so no task may start."""
         self.has_logs = False
         """True once a master has seen an attempt fail, or end with printed output."""
         self.rewritten: dict[str, Part] = {}
@@ -233,6 +234,7 @@ class Run:
             input_steps=self.plan.input_steps(step),
             output=self.folder(step),
             output_format=self.plan.output_format(step),
+            input_summary=summary_of_splits(splits),
             attached_bytes=0 if self.files == "local" else attached_bytes,
             uncompressed_bytes=UNCOMPRESSED_BYTES // max(1, len(splits)),
             first_slice=next(iter(splits[0].slices), None) if splits else None,

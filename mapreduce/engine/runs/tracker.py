@@ -10,9 +10,9 @@ from typing import Any, NamedTuple, Protocol
 
 from msgspec.structs import replace
 
-from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan import home_nodes, store_keys
 from mapreduce.engine.plan.specs import MapOutputUpdate, SubjobSpec, Task, is_early
-from mapreduce.engine.runs import home_nodes, killed_tasks, lifecycle
+from mapreduce.engine.runs import killed_tasks, lifecycle
 from mapreduce.engine.runs.hooks import Hooks, Reporter
 from mapreduce.engine.runs.journal_entries import Entry
 from mapreduce.engine.runs.lifecycle import Lifecycle
@@ -20,8 +20,7 @@ from mapreduce.engine.runs.procedures import Request
 from mapreduce.engine.runs.run import Run
 from mapreduce.engine.runs.subjob import TaskTables
 from mapreduce.engine.scheduling import events
-from mapreduce.engine.scheduling.events import AttemptId
-from mapreduce.engine.scheduling.status import Geography
+from mapreduce.engine.scheduling.events import AttemptId, Geography
 
 REMEMBERED_SUBJOBS = 20
 """The number of ended subjobs that the scheduler keeps, so that it can handle late results."""
@@ -34,7 +33,7 @@ class TaskScheduler(TaskTables, Protocol):
 
     def forget(self, job: str) -> None: ...
 
-    def geography(self) -> Geography: ...
+    def geography(self, job: str) -> Geography: ...
 
 
 class RunEvent(NamedTuple):
@@ -203,7 +202,7 @@ class Tracker:
         spec = self._scheduled[subjob]
         shares = self._lives[spec.run].run.subjobs[subjob].layout.ring_shares
         if shares and not spec.sites:
-            sites = home_nodes.sites(shares, self._scheduler.geography())
+            sites = home_nodes.sites(shares, self._scheduler.geography(subjob))
             spec = self._scheduled[subjob] = replace(spec, sites=sites)
         return spec
 

@@ -4,9 +4,10 @@
 zerorpc master, the test simulator) create the events and carry out the actions.
 """
 
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Mapping
 from enum import StrEnum
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 
 import msgspec
 
@@ -72,6 +73,17 @@ class JobState(StrEnum):
 
 
 # Events ------------------------------------------------------------------------------------------
+
+
+class Geography(NamedTuple):
+    """Where the store's nodes and the task slots are."""
+
+    hosts: Mapping[str, str]
+    """The host in the address of each node."""
+    domains: Mapping[str, tuple[str, str]]
+    """`Policy.node_domains`. Nodes that have joined since the master started may be missing."""
+    slots: Counter[str]
+    """The number of task slots on each of the `hosts`."""
 
 
 class Event(msgspec.Struct, frozen=True, tag=True):

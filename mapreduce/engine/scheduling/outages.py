@@ -36,13 +36,10 @@ class Outage:
             self.began_at = now
         self.seen_at = now
 
-    def is_tolerated(self, kind: OutageKind, policy: Policy, *, of_pieces: bool = False) -> bool:
-        """Return whether the latest interruption is within the time for which the job waits.
-
-        `of_pieces` is True if only some pieces can't be reached, which maps can write again.
-        """
+    def is_tolerated(self, kind: OutageKind, policy: Policy) -> bool:
+        """Return whether the latest interruption is within the time for which the job waits."""
         limit_s = policy.full_store_wait_s if kind is OutageKind.FULL else policy.outage_wait_s
-        return self.seen_at - self.began_at < (policy.pieces_wait_s if of_pieces else limit_s)
+        return self.seen_at - self.began_at < limit_s
 
     def pause_s(self, policy: Policy) -> float:
         """Return the delay before the next attempt, which grows with the outage's duration."""

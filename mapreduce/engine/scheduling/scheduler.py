@@ -343,13 +343,17 @@ class Scheduler(SchedulerTables):
             self._close(attempt, AttemptState.FAILED)
             self._end(job, JobState.FAILED, f"{task.id} failed:\n{event.error}")
             return
-        if event.outage:
+        lost = [named for named in map(job.task, event.lost) if named and named.id.kind == "map"]
+        if event.outage and lost:
+            if self._waits_for_pieces(lost):
+                self._interrupt(job, task, attempt, event.outage, self.policy.backoff_s)
+                return
+        elif event.outage:
             job.outage = job.outage or Outage(began_at=self._now, seen_at=self._now)
             job.outage.record_interruption(self._now, self.policy)
-            if job.outage.is_tolerated(event.outage, self.policy, of_pieces=bool(event.lost)):
+            if job.outage.is_tolerated(event.outage, self.policy):
                 self._interrupt(job, task, attempt, event.outage, job.outage.pause_s(self.policy))
                 return
-        lost = [named for named in map(job.task, event.lost) if named and named.id.kind == "map"]
         if not lost:
             self._fail(job, task, attempt, event.error)
             return
@@ -359,6 +363,12 @@ class Scheduler(SchedulerTables):
         for map_task in lost:
             if map_task.winner and map_task.winner.ended <= attempt.began and not job.state.ended:
                 self._on_output_unreadable(job, map_task, attempt.worker, again, event.error)
+
+    def _waits_for_pieces(self, maps: list[Task]) -> bool:
+        """Note that the output of these maps is unreachable. Return False once that is too long."""
+        for task in maps:
+            task.unreachable_since = min(task.unreachable_since, self._now)
+        return self._now - min(task.unreachable_since for task in maps) < self.policy.pieces_wait_s
 
     def _fail(self, job: ScheduledSubjob, task: Task, attempt: Attempt, error: str) -> None:
         """Count a failed attempt, and retry its task after a pause."""
@@ -406,6 +416,7 @@ class Scheduler(SchedulerTables):
     def _rerun_map(self, job: ScheduledSubjob, map_task: Task, error: str) -> None:
         """Run a finished map again, as its output is lost."""
         map_task.unread_by = ()
+        map_task.unreachable_since = math.inf
         job.maps.lose_output(map_task)
         map_task.losses += 1
         self._actions.append(events.OutputLost(map_task.id))

@@ -193,7 +193,8 @@ class ScheduledSubjob:
     superseded: list[DiscardResult] = field(default_factory=list)
     """The results of reduces that had to run again.
 
-    They are kept until the job ends, because a worker may still report one to a later leader.
+    The results are deleted only when the job ends. Until then, a worker may report such a result
+    again to a later leader, which would accept it.
     """
     failed_on: dict[str, set[TaskId]] = field(default_factory=dict)
     """Worker -> the tasks that failed on it."""

@@ -3,12 +3,12 @@
 import math
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from typing import Any, NamedTuple
+from typing import Any
 
 import msgspec
 
 from mapreduce.engine.scheduling import fairness, reservations
-from mapreduce.engine.scheduling.events import AttemptId, JobState, Locality, TaskId
+from mapreduce.engine.scheduling.events import AttemptId, Geography, JobState, Locality, TaskId
 from mapreduce.engine.scheduling.held_slots import Places
 from mapreduce.engine.scheduling.policy import Policy
 from mapreduce.engine.scheduling.resources import NOTHING, Capacity
@@ -165,17 +165,6 @@ class WorkerStatus(msgspec.Struct, frozen=True):
     """Why the worker is unfit to run tasks, and so is `draining`. The master fills it in."""
 
 
-class Geography(NamedTuple):
-    """Where the store's nodes and the task slots are."""
-
-    hosts: Mapping[str, str]
-    """The host in the address of each node."""
-    domains: Mapping[str, tuple[str, str]]
-    """`Policy.node_domains`. Nodes that have joined since the master started may be missing."""
-    slots: Counter[str]
-    """The number of task slots on each of the `hosts`."""
-
-
 class Scoreboard(msgspec.Struct, frozen=True):
     """Every worker known to the leading master. A worker with `strikes` strikes is lost."""
 
@@ -252,10 +241,11 @@ class StatusViews:
         """Return the status of the live workers, sorted by name."""
         return self._worker_statuses(self._workers)
 
-    def geography(self) -> Geography:
+    def geography(self, job: str) -> Geography:
+        """Return where the nodes are, and the slots of the workers that can run a job's tasks."""
         slots = Counter[str]()
-        for worker in self._workers:
-            slots[worker.host] += 0 if worker.draining else worker.slots
+        for worker in reservations.capable(self._jobs[job], self._workers):
+            slots[worker.host] += worker.slots
         return Geography(self._workers.hosts, self.policy.node_domains, slots)
 
     def scoreboard(self) -> Scoreboard:

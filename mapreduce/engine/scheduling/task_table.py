@@ -4,6 +4,7 @@ Plain data without policy: `mapreduce.engine.scheduling.scheduler` changes it, t
 read it. Times are in seconds on the clock of the driver, which passes them in as `now`.
 """
 
+import math
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
@@ -77,6 +78,8 @@ class Task:
     """The workers on which a store outage ended an attempt. They may be cut off from the store."""
     unread_by: tuple[str, ...] = ()
     """For a finished map task: the workers on which a reduce could not read its output."""
+    unreachable_since: float = math.inf
+    """For a finished map task: when a reduce first found that its output's nodes don't answer."""
     losses: int = 0
     """The number of lost attempts. They are not counted as failures."""
     attempts_started: int = 0

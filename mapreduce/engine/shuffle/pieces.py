@@ -58,7 +58,7 @@ class Piece(msgspec.Struct, frozen=True, array_like=True):
     salt: int = 0
     """A number in the blocks' store keys that steers their placement (`store_keys.reducer_key`)."""
     checksum: int = 0
-    """A checksum of all pieces of the map attempt. It differs if another attempt's output does."""
+    """A checksum of the map attempt's whole output, which all its pieces share."""
 
 
 Put = Callable[[int, int, int, bytes], None]

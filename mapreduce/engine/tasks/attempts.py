@@ -20,7 +20,7 @@ from mapreduce.data import outputs
 from mapreduce.data.locations import anchored
 from mapreduce.data.once import counting_second_passes
 from mapreduce.data.outputs.home import Home
-from mapreduce.engine.plan import notes
+from mapreduce.engine.plan import home_nodes, notes
 from mapreduce.engine.plan.reject_limit import RejectLimit
 from mapreduce.engine.plan.specs import (
     OUR_FILES,
@@ -30,7 +30,6 @@ from mapreduce.engine.plan.specs import (
     TaskResult,
     TaskSpec,
 )
-from mapreduce.engine.runs import home_nodes
 from mapreduce.engine.shuffle.columns import ReducedGroups, Results
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.pieces import Piece, checksum_of

@@ -6,7 +6,7 @@ instead, which needs only a majority of the owners.
 """
 
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
 
 from dynamo.errors import BatchFailed, DynamoError, QuorumFailed
@@ -28,6 +28,16 @@ def count(store: Store, keys: Iterable[str]) -> int | None:
     return PIECE_COPIES if has_more_owners else None
 
 
+def overlapping_r(store: Store, key: str) -> int | None:
+    """Return how many owners a listing or a get must ask, so that one of them is a holder."""
+    return len(store.locate(key)) - PIECE_COPIES + 1 if count(store, [key]) else None
+
+
+def listed(store: Store, prefix: str) -> Iterator[str]:
+    """List the blocks with a prefix, whatever the cluster's read quorum is."""
+    return store.list(prefix, r=overlapping_r(store, prefix))
+
+
 def failures(error: DynamoError, keys: Iterable[str]) -> Mapping[str, DynamoError]:
     """Return the error of each key for which a call with these keys has failed."""
     return error.failed if isinstance(error, BatchFailed) else dict.fromkeys(keys, error)
@@ -44,8 +54,8 @@ def put(store: Store, blocks: Mapping[str, bytes], ttl_s: float) -> None:
     if n := count(store, blocks):
         now = time.monotonic()
         slow = {node for node, until in _slow_until.items() if until > now}
-        prompt = [key for key in blocks if not slow or slow.isdisjoint(store.locate(key)[:n])]
-        on_holders = {key: left.pop(key) for key in prompt}
+        unhindered = [key for key in blocks if not slow or slow.isdisjoint(store.locate(key)[:n])]
+        on_holders = {key: left.pop(key) for key in unhindered}
         left |= _put_on_holders(store, on_holders, ttl_s)
     if left:
         store.multi_put(left, ttl_s=ttl_s, ephemeral=True)

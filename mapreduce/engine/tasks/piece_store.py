@@ -25,7 +25,7 @@ _SINK_BYTES = 4 << 20
 
 
 class PiecesUnreachable(PieceLost):
-    """The holders of some pieces don't answer. The pieces are lost only if that doesn't end."""
+    """The holders of some pieces don't answer. The scheduler waits before it reruns the maps."""
 
     def __init__(
         self, pieces: Sequence[Piece], holders: Callable[[Piece], frozenset[str]], cause: Exception

@@ -11,8 +11,8 @@ import msgspec
 from mapreduce.api import Context, Pair, Step
 from mapreduce.columns.known_types import ColumnTypes, KnownTypes
 from mapreduce.data.columnar.stream import TableStream, has_kernels
+from mapreduce.engine.plan.salts import salts_of_task
 from mapreduce.engine.plan.specs import ReduceTask
-from mapreduce.engine.runs.salts import salts_of_task
 from mapreduce.engine.shuffle import blocks, contract
 from mapreduce.engine.shuffle.columns import Results
 from mapreduce.engine.shuffle.combining import CombineAll, Combiner, Fold

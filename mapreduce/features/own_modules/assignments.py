@@ -1,20 +1,25 @@
-"""Finds, in the program's source, the statements that assign a part of a module's variable.
+"""Finds, in the program's source, the statements that change a part of a module's variable.
 
 Tasks keep their own object if its module has computed it from `env`, as in `settings = Settings()`.
 A difference between that object and the program's may have either of two causes, `env` or the
-program. Only a statement such as `settings.limit = 5` shows that the program is the cause.
+program. A statement such as `settings.limit = 5` points to the program. But the statement may not
+have run, so a task still keeps a part in which it recognises `env`: see `shows_env`.
 """
 
 import ast
 import linecache
+import os
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from mapreduce.engine.usercode.shipping.pickling import own_modules
 from mapreduce.features.own_modules.env_reads import tree_of
+from mapreduce.features.own_modules.writes import CHANGING_METHODS
 
 Target = tuple[object, ...]
 """The names and constant keys in the target of an assignment, such as ("cfg", "URLS", "api")."""
+ANY = ...
+"""The last step of a target if the statement does not show which entries it changes."""
 
 _CELL = re.compile(r"<ipython-input-.*|.*/ipykernel_\d+/\d+\.py")
 """The names under which IPython and Jupyter keep the source of cells."""
@@ -35,7 +40,7 @@ class Assignments:
             self._targets[cell] = set(_targets_in(tree_of(_source(cell)).body))
 
     def below(self, module: str, name: str) -> set[Target]:
-        """Return the paths to the parts of a module's variable that other modules assign."""
+        """Return the paths to the parts of a module's variable that other modules change."""
         return {
             target[target.index(name) + 1 :]
             for source, targets in self._targets.items()
@@ -45,14 +50,38 @@ class Assignments:
         }
 
 
+def shows_env(key: object, value: object, env: Mapping[str, str]) -> bool:
+    """Return whether a part is named after one of the variables, or contains such a value.
+
+    >>> env = {"APP_DEBUG": "1", "PLACE": "live"}
+    >>> [shows_env(*part, env) for part in [("debug", True), ("url", "//live/"), ("limit", 1)]]
+    [True, True, False]
+    """
+    is_namesake = any(f"_{name}".lower().endswith(f"_{key}".lower()) for name in env)
+    is_text = isinstance(value, str | os.PathLike | list | set)
+    return is_namesake or (is_text and any(text and text in str(value) for text in env.values()))
+
+
 def _source(path: str) -> str:
     return "".join(linecache.getlines(path))
 
 
 def _targets_in(statements: list[ast.stmt]) -> Iterator[Target]:
-    for node in (node for statement in statements for node in ast.walk(statement)):
-        if isinstance(node, ast.Attribute | ast.Subscript) and isinstance(node.ctx, ast.Store):
-            yield _steps(node)
+    nodes = [node for statement in statements for node in ast.walk(statement)]
+    imported = {node.asname: node.name for node in nodes if isinstance(node, ast.alias)}
+    for target in filter(None, map(_target_of, nodes)):
+        yield imported.get(str(target[0]), target[0]), *target[1:]
+
+
+def _target_of(node: ast.AST) -> Target:
+    match node:
+        case ast.Attribute(ctx=ast.Store()) | ast.Subscript(slice=ast.Constant(), ctx=ast.Store()):
+            return _steps(node)
+        case ast.Subscript(owner, ctx=ast.Store()) | ast.Call(ast.Name("setattr"), [owner, *_]):
+            return *_steps(owner), ANY
+        case ast.Call(ast.Attribute(owner, method)) if method in CHANGING_METHODS:
+            return *_steps(owner), ANY
+    return ()
 
 
 def _steps(node: ast.expr) -> Target:

@@ -19,6 +19,7 @@ from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.engine.usercode.shipping.pickling import own_modules
 from mapreduce.engine.usercode.shipping.source_check import parsed
 from mapreduce.features.own_modules.env_watch import Position
+from mapreduce.features.own_modules.writes import CHANGING_METHODS
 
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 _ADDED_LINES = 2
@@ -147,7 +148,7 @@ def _derived_in(
             case ast.FunctionDef(name) | ast.AsyncFunctionDef(name):
                 nodes = list(ast.walk(statement))
                 assigned = (n for node in nodes if isinstance(node, ast.Global) for n in node.names)
-                return [name, *assigned] if any(map(is_derived, nodes)) else []
+                return [name, *assigned, *_filled(nodes)] if any(map(is_derived, nodes)) else []
             case ast.Assign([ast.Subscript(ast.Name(name), ast.Constant(key))], value):
                 return [f"{name}[{key!r}]"] if any(map(is_derived, ast.walk(value))) else []
             case ast.ClassDef(name, body=body):
@@ -161,6 +162,16 @@ def _derived_in(
         return _defined(statement) if any(map(is_derived, _at_import(statement))) else []
 
     return (path for statement in tree.body for path in paths(statement))
+
+
+def _filled(nodes: Iterable[ast.AST]) -> Iterator[str]:
+    """Yield the names of the containers that some nodes modify."""
+    for node in nodes:
+        match node:
+            case ast.Subscript(ast.Name(name), ctx=ast.Store()):
+                yield name
+            case ast.Call(ast.Attribute(ast.Name(name), method)) if method in CHANGING_METHODS:
+                yield name
 
 
 def _tree(module: ModuleType, variables: Iterable[str]) -> ast.Module:

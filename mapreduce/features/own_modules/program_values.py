@@ -7,12 +7,12 @@ import pickle
 import typing
 from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping
-from types import FunctionType, SimpleNamespace
+from types import FunctionType, ModuleType, SimpleNamespace
 from typing import Any, BinaryIO
 
 from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.features.own_modules import env_reads, value_file
-from mapreduce.features.own_modules.assignments import Assignments, Target
+from mapreduce.features.own_modules.assignments import ANY, Assignments, Target
 from mapreduce.features.own_modules.checksums import attributes_of, checksum
 from mapreduce.features.own_modules.search import Search, comes_with_use, function_in
 from mapreduce.features.own_modules.value_file import (
@@ -51,10 +51,14 @@ def write(file: BinaryIO, search: Search, env: Mapping[str, str]) -> set[str]:
         prefix = place.removesuffix(name)
         if not search.is_namespace(prefix) or value_file.is_of_library(name, value):
             continue
-        for *path, key in assignments.below(place.partition(":")[0], name) if assignments else ():
-            if key in (entries := value_file.entries_at(value, path)):
-                slot = writer.slot(key, ".".join(map(str, [place, *path, key])), entries[key])
-                assigned.append((prefix, (name, *path), slot))
+        has_parts = not isinstance(value, ModuleType)
+        targets = (
+            assignments.below(place.partition(":")[0], name) if assignments and has_parts else ()
+        )
+        for *path, key in (part for target in targets for part in _parts(value, target)):
+            label = ".".join(map(str, [place, *path, key]))
+            slot = writer.slot(key, label, value_file.part_at(value, [*path, key]))
+            assigned.append((prefix, (name, *path), slot))
         if not env_reads.includes(from_env, place):
             variables[prefix].append(writer.slot(name, place, value, total=total))
     writer.write_pickles()
@@ -73,6 +77,21 @@ def write(file: BinaryIO, search: Search, env: Mapping[str, str]) -> set[str]:
     pickle.dump(contents, file)
     file.write(offset.to_bytes(OFFSET_BYTES))
     return {place.partition(":")[0] for place in found}
+
+
+def _parts(value: Any, target: Target) -> list[Target]:
+    """Return the paths to the attributes or entries within `value` that a target stands for."""
+    *path, key = target
+    entries = value_file.entries_at(value, path)
+    if key is not ANY:
+        return [target] if key in entries else []
+    owner = value_file.part_at(value, path)
+    if isinstance(owner, list | set):
+        return _parts(value, tuple(path)) if path else []  # it is sent whole
+    # The attributes of a library's object, such as `os.environ`, are that library's business.
+    is_plain = type(owner) in (dict, SimpleNamespace) or is_own(type(owner).__module__)
+    names = entries if is_plain and len(entries) <= MAX_PARTS else ()
+    return [(*path, name) for name in names if type(name) in ATOMS]
 
 
 class _Writer:

@@ -19,6 +19,7 @@ from mapreduce.features.own_modules.checksums import attributes_of
 
 _CALLED_WITHOUT_NAME = {"__call__", "__enter__", "__getattr__", "setup", "map", "reduce"}
 """The methods that Python or the engine calls."""
+_LOOKUPS_BY_NAME = "getattr", "globals", "vars"
 _WITH_CONTENT = (Enum, dict, list, set, frozenset, tuple, str, bytes, int, float)
 """Base classes whose instances hold data outside their attributes, and so are compared whole."""
 
@@ -35,6 +36,8 @@ class Search:
         """The names that the functions use."""
         self.late_modules: set[str] = set()
         """The modules that functions import when they are called, or that define a root's name."""
+        self._strings: set[str] = set()
+        """The string constants of the functions, which a lookup by name may receive."""
         self._functions: list[FunctionType] = []
         self._methods: set[FunctionType] = set()
         self._entered: dict[int, object] = {}
@@ -86,8 +89,9 @@ class Search:
         self._functions.append(function)
         for code in codes_in(function.__code__):
             self.names.update(code.co_names)
-            if "getattr" in code.co_names:
-                self.names.update(text for text in code.co_consts if isinstance(text, str))
+            self._strings.update(text for text in code.co_consts if isinstance(text, str))
+        if not self.names.isdisjoint(_LOOKUPS_BY_NAME):
+            self.names |= self._strings
         imported = list(imported_by(function))
         self.late_modules.update(filter(self._has_imported, imported))
         for name in (module, *imported):

@@ -26,6 +26,7 @@ from typing import Any, TypeVar
 from mapreduce.engine.usercode.shipping.loading import SentModule
 from mapreduce.errors import JobError
 from mapreduce.features.own_modules import env_reads, value_file
+from mapreduce.features.own_modules.assignments import shows_env
 from mapreduce.features.own_modules.checksums import attributes_of, checksum
 from mapreduce.features.own_modules.env_watch import EnvWatch
 from mapreduce.features.own_modules.value_file import ATOMS, OFFSET_BYTES, Contents, Slot, Value
@@ -77,7 +78,7 @@ def load_in_pool(path: str, load_code: Callable[[], Loaded]) -> Loaded:
 
 
 class _Setter:
-    """One pass over all variables."""
+    """Sets all variables once, and later checks the tables that it has left to the tasks."""
 
     def __init__(self, content: mmap.mmap, contents: Contents, from_env: set[str]) -> None:
         self.has_replaced_definition = False
@@ -105,9 +106,12 @@ class _Setter:
                 for slot in left.pop(prefix):
                     self._visit(owner, slot)
             self._set_postponed()
+        env = {name: os.environ.get(name, "") for name in self._contents.env_names}
         for prefix, path, slot in self._contents.assigned:
             owner = value_file.part_at(_namespace(prefix), path)
-            if issubclass(type(owner), dict) or attributes_of(owner):
+            own = value_file.entries_at(owner, ()).get(slot.key)
+            is_from_env = own is not None and shows_env(slot.key, own, env)
+            if not is_from_env and (issubclass(type(owner), dict) or attributes_of(owner)):
                 self._visit(owner, slot)
         self._set_postponed()
 
@@ -121,10 +125,13 @@ class _Setter:
         for owner, slot in self._guarded:
             own = _entries(owner).get(slot.key)
             value = self._values[slot.value]
-            is_table = hasattr(type(own), "__len__") and type(own) not in ATOMS
-            if not is_table or _is_empty(own) or self._is_equal(value, own):
+            # Strings and floats are left out, because tokens and times differ in each process.
+            is_compared = type(own) is int or (
+                hasattr(type(own), "__len__") and type(own) not in ATOMS
+            )
+            if not is_compared or _is_empty(own) or self._is_equal(value, own):
                 continue
-            if checksum(own, {}) != value.checksum:
+            if _contents_of(own) != _contents_of(self._copy(slot, value, own)):
                 raise JobError(
                     f"{slot.label} has other contents in the program than in tasks, which fill it "
                     "anew because a flag guards it: fill it when its module is imported, or pass "
@@ -299,6 +306,15 @@ def _entries(owner: Any) -> Any:
     if issubclass(type(owner), type):
         return vars(owner)
     return owner if issubclass(type(owner), dict) else object.__getattribute__(owner, "__dict__")
+
+
+def _contents_of(table: Any) -> object:
+    """Summarize a table, without what differs between processes that fill it in the same way."""
+    if isinstance(table, list | tuple):  # the order may be that of a set
+        return sorted(checksum(item, {}) for item in table)
+    if isinstance(table, dict):  # lookups add empty entries to a `defaultdict`
+        return _contents_of([item for item in table.items() if not _is_empty(item[1])])
+    return checksum(table, {})
 
 
 def _is_unset(own: Any) -> bool:

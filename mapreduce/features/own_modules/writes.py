@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from mapreduce.engine.usercode.shipping.imports import codes_in
 
-_CHANGING = {"add", "append", "extend", "setdefault", "update"}
+CHANGING_METHODS = {"add", "append", "extend", "setdefault", "update"}
 
 
 class Block(NamedTuple):
@@ -71,7 +71,7 @@ def _writes(code: CodeType) -> list[_Write]:
     steps = [(op, op.positions and op.positions[::2]) for op in dis.get_instructions(code)]
     named = [(op, start) for op, start in steps if op.opcode in dis.hasname]
     changes = {start for op, start in steps if op.opname == "STORE_SUBSCR"}
-    changes.update(start for op, start in named if op.argval in _CHANGING)
+    changes.update(start for op, start in named if op.argval in CHANGING_METHODS)
     return [
         _Write(op.argval, op)
         for op, start in named

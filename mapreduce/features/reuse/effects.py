@@ -21,6 +21,7 @@ from mapreduce.engine.runs.run import Run
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.engine.scheduling.usage import Usage
 from mapreduce.engine.shuffle.pieces import Piece
+from mapreduce.engine.tasks import piece_copies
 from mapreduce.features.outcomes import FullResult
 from mapreduce.features.reuse.code.messages import FingerprintTask, LookTask, Query
 from mapreduce.features.reuse.contract import Finished, Wanted
@@ -155,7 +156,7 @@ def blocks_of(store: Store, attempt: AttemptId, piece: Piece) -> Iterator[bytes]
     """Yield the blocks of a piece. Raise `FileNotFoundError` if a block is missing."""
     yield from piece.attached
     for key in store_keys.block_keys(attempt.task.job, piece):
-        if (block := store.get(key).value) is None:
+        if (block := store.get(key, r=piece_copies.overlapping_r(store, key)).value) is None:
             raise FileNotFoundError(f"the output of {attempt} is lost")
         yield block
 

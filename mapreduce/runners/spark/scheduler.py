@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 from dynamo.system.threads import ThreadPool
 from mapreduce.engine.scheduling import events
-from mapreduce.engine.scheduling.events import JobState
-from mapreduce.engine.scheduling.status import Geography, JobStatus, TaskStatus
+from mapreduce.engine.scheduling.events import Geography, JobState
+from mapreduce.engine.scheduling.status import JobStatus, TaskStatus
 from mapreduce.features.outcomes import FullResult
 from mapreduce.runners.spark.rejects import RejectWatch
 from mapreduce.runners.spark.stages import SparkStages
@@ -117,7 +117,7 @@ class SparkScheduler:
     def forget(self, job: str) -> None:
         del self._jobs[job]
 
-    def geography(self) -> Geography:
+    def geography(self, job: str) -> Geography:
         return Geography({}, {}, Counter())
 
     def status(self, job: str) -> JobStatus:

@@ -12,7 +12,7 @@ from dynamo.values.ring import routing_part
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.engine.plan import store_keys
-from mapreduce.engine.runs.salts import choose_salts
+from mapreduce.engine.plan.salts import choose_salts
 from tests.integration.job_cluster import MAPS, JobCluster
 from tests.integration.reused_jobs import tasks_that_ran, with_finished_maps
 from tests.support.waiting import DEADLINE_S, wait_until

@@ -223,6 +223,12 @@ def test_early_stop_refuses_a_column_unless_a_later_file_has_it(action, ending):
     assert EARLY_STOPS[action](rows) == [{"id": 1, "cost": None}]
 
 
+def test_search_for_a_column_skips_bad_records_that_the_action_never_reads():
+    save({"a.jsonl": '{"id": 1}\n' * 2, "b.jsonl": 'broken\n{"id": 2, "cost": 5}\n'})
+    rows = Dataset.read("*.jsonl", columns=["cost"])
+    assert rows.take(1, task_per_file=True, **HERE) == [{"cost": None}]
+
+
 def test_early_stop_accepts_a_column_that_another_input_with_the_same_columns_has():
     save({"old.csv": "id\n1\n2\n", "new.csv": "id,cost\n3,5\n"})
     old, new = (Dataset.read(path, columns=["id", "cost"]) for path in ("old.csv", "new.csv"))
@@ -235,6 +241,15 @@ def test_columns_accepts_a_header_without_rows_an_empty_input_and_an_early_stop(
     assert rows.collect(task_per_file=True, **HERE) == [{"cost": None}] * 2
     assert rows.take(1, task_per_file=True, **HERE) == [{"cost": None}]
     assert Dataset.read("empty.jsonl", columns=["cost"]).count(**HERE) == 0
+
+
+@pytest.mark.parametrize("url", ["dynamo:///out", "memory://bucket/out"])
+def test_url_in_a_path_object_is_refused_instead_of_becoming_a_local_folder(url):
+    with pytest.raises(JobError, match="pass the URL as a string"):
+        Dataset.range(1).write(Path(url), **HERE)
+    with pytest.raises(JobError, match="pass the URL as a string"):
+        Dataset.read(Path(url)).collect(**HERE)
+    assert not list(Path().iterdir())
 
 
 # Stored job files --------------------------------------------------------------------------------

@@ -196,7 +196,7 @@ class RuleChecker:
 
     def _attempt_failed(self, event: AttemptFailed) -> None:
         known = event.attempt in self._open or self._can_be_adopted(event.attempt)
-        if known and not self._is_excused(event) and not event.lost:
+        if known and not event.lost and not self._is_excused(event):
             self._failures[event.attempt.task] += 1
             self._failed_on[event.attempt.task.job].add(event.worker)
             self._tried.add((event.attempt.task, event.worker))

@@ -10,6 +10,7 @@ from dynamo.keyfiles import Role
 from dynamo.net.transport.access import caller
 from mapreduce.cluster import records
 from mapreduce.cluster.master.calls import queries
+from mapreduce.cluster.master.stored import restarts
 from mapreduce.cluster.records import JobRecord
 from mapreduce.data.locations import paths_in_store
 from mapreduce.engine.runs import lifecycle
@@ -62,6 +63,8 @@ class Control(queries.Queries):
                 self._await_decision(run)
             else:  # the run is committing, so only store the kill request
                 self._save_kill(name)
+        elif record.restarted_runs or restarts.is_of_other_release(record):
+            self._save_kill(name)  # the record is stored as running while the job starts again
         return self.record(name)
 
     def _save_kill(self, name: str) -> None:

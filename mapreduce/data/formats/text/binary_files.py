@@ -11,7 +11,7 @@ _NOT_TEXT = {"\0", "\ufffd"}
 def is_binary(lines: Sequence[str]) -> bool:
     """Return whether a file's first lines, decoded with errors=replace, are binary data.
 
-    The first line must be affected, so that a text file with a damaged line is not mistaken.
+    The first line must be affected, because a text file may have a damaged line later.
     """
     return bool(lines and _NOT_TEXT & set(lines[0])) and set("".join(lines)) >= _NOT_TEXT
 

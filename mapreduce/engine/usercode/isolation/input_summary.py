@@ -30,7 +30,7 @@ def summary_of(
     if plan_version.of(subjob.spec.code.pipeline) < 5:
         return ""
     if isinstance(task, ReduceTask):
-        return "".join(f" {path}" for path in _lists_before(subjob))
+        return "".join(f" {part}" for part in (subjob.input_summary, *_lists_before(subjob)))
     if not isinstance(task, MapTask):
         return ""
     split = task.split
@@ -38,8 +38,8 @@ def summary_of(
         lists = (part for part in split.slices if part.path.startswith(ITEMS))
         return "".join(f" {ReadItems(side_files).checksum(part)}" for part in lists)
     if split.content or sources is None:
-        return f" {split.content}"
-    return f" {split.size_bytes} {zlib.crc32(_head_of(split, sources))}"
+        return f" {split.summary}"
+    return f" {split.summary} {zlib.crc32(_head_of(split, sources))}"
 
 
 def _head_of(split: Split, sources: Sources) -> bytes:

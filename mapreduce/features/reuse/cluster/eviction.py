@@ -19,6 +19,7 @@ from dynamo.own_keys import is_own
 from dynamo.store import Store
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.runs import piece_deletion
+from mapreduce.engine.tasks import piece_copies
 from mapreduce.features.reuse.cluster import entries
 from mapreduce.features.reuse.cluster.entries import ENTRIES, RUNS, USES, CacheEntry, Limits, Use
 
@@ -142,13 +143,13 @@ def _remove(store: Store, keys: Iterable[str], ended: Collection[str]) -> None:
     referenced.update(origin for use in _uses(store).values() for origin in use.origins)
     with_entries = {entry.run for entry in kept.values()}
     for run in sorted(runs - running):
-        blocks = list(store.list(store_keys.pieces(run)))
+        blocks = list(piece_copies.listed(store, store_keys.pieces(run)))
         unreferenced = (key for key in blocks if store_keys.origin_of(key) not in referenced)
         piece_deletion.delete(store, unreferenced)
         # Until the final record is stored, the collector needs the run's key to see the run's end.
         if run in with_entries or run in recorded_as_running:
             continue
-        if not (blocks and any(store.list(store_keys.pieces(run), limit=1))):
+        if not (blocks and any(piece_copies.listed(store, store_keys.pieces(run)))):
             store.delete(RUNS + run)
             store.delete(jobs.hold_key(run))
 

@@ -18,6 +18,7 @@ from mapreduce.data.outputs import Output, Part, is_main
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.runs.run import Run
 from mapreduce.engine.scheduling.events import AttemptId
+from mapreduce.engine.tasks import piece_copies
 from mapreduce.features.outcomes import FullResult
 from mapreduce.features.reuse.cluster import entries
 from mapreduce.features.reuse.cluster.entries import CacheEntry, Limits, Use
@@ -49,7 +50,7 @@ class StoreCache:
 
     def restore(self, wanted: Sequence[Wanted]) -> list[FullResult | None]:
         pinned = self._use(self._entries(request.fingerprint for request in wanted))
-        listed = cache(lambda prefix: set(self._store.list(prefix)))
+        listed = cache(lambda prefix: set(piece_copies.listed(self._store, prefix)))
         results: list[FullResult | None] = []
         for request in wanted:
             entry = pinned.get(request.fingerprint)

@@ -8,6 +8,7 @@ import pytest
 from dynamo import files
 from dynamo.errors import OutcomeUnknown, Overloaded, RequestError, Unreachable
 from dynamo.fencing import FencedStore
+from dynamo.files import targets
 from dynamo.files.catalog import conditional, keys, leases, moves, parts, trash
 from dynamo.files.catalog.conditional import ABSENT, Condition, Unmet
 from dynamo.files.streams import FileWriter
@@ -161,3 +162,24 @@ def test_fenced_store_checks_conditions_but_refuses_conditional_writes(store):
     with pytest.raises(RequestError, match="can't be fenced"):
         upload(fenced, unchanged_from(old))
     assert contents(store) == {"/a": OLD}
+
+
+@pytest.mark.parametrize("exists", [False, True])
+def test_of_two_simultaneous_appends_one_fails_instead_of_being_lost(exists, monkeypatch):
+    store = MemoryStore()
+    if exists:
+        files.write(store, "/log", io.BytesIO(b""))
+    first, second = (FileWriter(store, "/log", "ab") for _ in range(2))
+    first.write(b"first")
+    second.write(b"second")
+    publish = targets.publish
+
+    def publish_after_the_other(*arguments, **options):
+        monkeypatch.setattr(targets, "publish", publish)
+        first.close()
+        publish(*arguments, **options)
+
+    monkeypatch.setattr(targets, "publish", publish_after_the_other)
+    with pytest.raises(FileExistsError, match="another writer changed it while it was open"):
+        second.close()
+    assert b"".join(files.read(store, "/log")) == b"first"

@@ -3,10 +3,13 @@
 `test_interruptions.py` upgrades at every point of a run, and checks the output.
 """
 
+import threading
+
 import pytest
 
 from dynamo import files, release
 from mapreduce.cluster import records
+from mapreduce.cluster.master.stored import restarts
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.features.report.record import JobRecord
@@ -24,7 +27,7 @@ from tests.mapreduce.cluster.master.succession import (
     with_input_files,
 )
 from tests.mapreduce.specs import job_spec
-from tests.support.waiting import yield_until
+from tests.support.waiting import DEADLINE_S, yield_until
 
 pytestmark = pytest.mark.slow
 
@@ -147,3 +150,24 @@ def test_output_is_kept_and_not_written_twice_if_the_masters_have_lost_their_dec
 
     assert ("has already changed" if options else "/out/wc") in stored_end(store).error
     assert parts(store) == written
+
+
+def test_kill_during_a_restart_survives_the_leader(masters, monkeypatch):
+    half_done(masters)
+    plan = restarts.plan
+    is_planning, may_plan = threading.Event(), threading.Event()
+
+    def held_plan(*arguments):
+        is_planning.set()
+        may_plan.wait(DEADLINE_S)
+        return plan(*arguments)
+
+    monkeypatch.setattr(restarts, "plan", held_plan)
+    term = upgrade(masters)
+    yield_until(is_planning.is_set, "the planning")
+    term.requests.kill_job("wc")
+    term.dispatcher.stop()
+    may_plan.set()
+    term = masters.lead()
+    yield_until(lambda: state(term) is not JobState.RUNNING, "the end")
+    assert state(term) is JobState.KILLED

@@ -79,7 +79,7 @@ def test_stable_splits_grow_and_keep_their_boundaries_when_files_are_added(tmp_p
 def test_a_large_split_is_placed_at_the_nodes_that_have_most_of_it():
     places = ["ab", "cd", "ce", "dc"]
     extents = tuple(Extent(n * 10, n * 10 + 10, tuple(one)) for n, one in enumerate(places))
-    assert InputFile("/in", "", "", extents).nodes_between(0, 40) == ("c", "d")
+    assert InputFile("/in", "", "", extents).nodes_between(0, 40) == (("c",), 0.75)
 
 
 @pytest.mark.slow

@@ -267,12 +267,13 @@ def test_splits_keep_files_in_path_order(split_bytes: int, store_class: type[Mem
     assert read == sorted(files.paths_under(store, "/books"))
 
 
-def test_combined_files_are_read_where_most_of_their_bytes_are() -> None:
+@pytest.mark.parametrize(("last_bytes", "nodes"), [(100, ("b",)), (10, ())])
+def test_combined_files_are_local_only_where_most_of_their_bytes_are(last_bytes, nodes) -> None:
     store = NodeBySuffixStore()
-    for key, size_bytes in {"k1a": 10, "k2b": 45, "k3c": 50, "k4b": 10, "k5d": 30}.items():
+    for key, size_bytes in {"k1a": 10, "k2b": 45, "k3c": 50, "k4b": last_bytes, "k5d": 30}.items():
         store.put(key, b"x" * size_bytes)
     [split] = plan("store", ["keys:k"], store, split_bytes=8000)
-    assert split.nodes == ("b", "c")
+    assert split.nodes == nodes
 
 
 @pytest.mark.parametrize(

@@ -300,11 +300,12 @@ class TestLostMapOutput:
         s = self.at_reduce()
         s.policy = Policy(pieces_wait_s=5.0, worker_timeout_s=100.0)
         gone = (map_attempt(1).task,)
-        for number, now in (1, 2.0), (2, 6.0), (3, 20.0):
+        for number, now in (1, 2.0), (2, 6.0), (3, 8.0):
             s.handle(Tick(), now)
             assert s.status("job").map.done == 2
             attempt = reduce_attempt(0, number)
             s.handle(AttemptFailed(attempt, "w1", "", gone, outage=OutageKind.UNAVAILABLE), now)
+            s.handle(AttemptSucceeded(reduce_attempt(1), "w1"), now)  # which must not prolong it
         assert s.status("job").map.done == 1
 
     def test_stale_loss_report_does_not_rerun_an_already_repeated_map(self):

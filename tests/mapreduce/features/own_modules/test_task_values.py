@@ -227,6 +227,11 @@ def f(): return URL, STAGE, API"""
 
 
 SET_BY_BOTH = {
+    "a variable that is looked up by its name": (
+        "LIMIT = 1\ndef get(name): return globals()[name]\ndef f(): return get('LIMIT')",
+        "m.LIMIT = 7",
+        7,
+    ),
     "an attribute with the name of a setting": (
         "strict = False\ndef f():\n row = types.SimpleNamespace()\n row.strict = strict\n"
         " return row.strict",
@@ -291,8 +296,20 @@ def test_changed_table_behind_a_ready_flag_is_named(notebook, change):
         in_task_of(notebook, BEHIND_A_FLAG, change)
 
 
-def test_table_that_the_program_has_only_used_is_filled_anew(notebook):
-    assert in_task_of(notebook, BEHIND_A_FLAG, "m.f('b')") == 1
+@pytest.mark.parametrize("table", ["{}", "__import__('collections').defaultdict(list)"])
+def test_table_that_the_program_has_only_used_is_filled_anew(notebook, table):
+    source = BEHIND_A_FLAG.replace("False, {}", f"False, {table}")
+    looks_up = "m.f('b'); type(m.RATES) is dict or m.RATES['b']"
+    assert in_task_of(notebook, source, looks_up) == 1
+
+
+def test_table_that_is_filled_from_env_on_demand_is_the_tasks_own(notebook):
+    source = """is_ready, WORDS = False, []
+def f():
+    global is_ready
+    if not is_ready: WORDS.append(os.environ.get("M_HOST", "dev")); is_ready = True
+    return WORDS"""
+    assert in_task_of(notebook, source, "m.f()", env={"M_HOST": "live"}) == ["live"]
 
 
 FROM_ENV = """
@@ -301,18 +318,23 @@ class Settings:
     def __init__(self):
         self.host, self.limit = {**os.environ}.get("M_HOST"), 1
         self.pool = types.SimpleNamespace(size=1)
+        self.skip = []
 def read(): return {"host": os.environ.get("M_HOST"), "limit": 1}
 settings, OPTIONS = Settings(), read()
-def f(_): return settings.host, settings.limit, settings.pool.size, OPTIONS
+def f(_): return settings.host, settings.limit, settings.pool.size, settings.skip, OPTIONS
 """
 ASSIGNING = """
 import m
-from m import settings
-settings.limit = m.OPTIONS["limit"] = 5
+from m import settings as mine
+mine.limit = 5
+m.OPTIONS.update(limit=5)
+mine.skip.append(1)
+m.os.environ.update({})
+if not mine.limit: mine.host = "localhost"
 m.settings.pool.size += 1
 """
 LIVE = {"M_HOST": "live"}
-EXPECTED = ("live", 5, 2, {"host": "live", "limit": 5})
+EXPECTED = ("live", 5, 2, [1], {"host": "live", "limit": 5})
 
 
 def test_cell_may_assign_parts_of_objects_that_are_computed_from_env(notebook, monkeypatch):

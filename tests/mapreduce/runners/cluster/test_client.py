@@ -4,6 +4,7 @@ import gc
 import io
 import json
 import platform
+import random
 import subprocess
 import sys
 import threading
@@ -370,6 +371,19 @@ def test_every_task_of_a_job_can_be_replayed(cluster, monkeypatch):
     mapped = list(replay(store, record, parse_task("map-0")))
     assert mapped == [(word, 1) for word in ["to", "be", "or", "not", "to", "be"]]
     assert list(replay(store, record, parse_task("1/reduce-0"))) == EXPECTED
+
+
+def test_replayed_tasks_draw_the_same_random_numbers(cluster):
+    def draw_for_line(key, line):
+        yield random.random(), 1
+
+    def draw_for_key(key, values):
+        yield key, random.random()
+
+    job = cluster.submit(Job("draws", mapper=draw_for_line, reducer=draw_for_key), "/books")
+    assert job.wait(DEADLINE_S).state is JobState.SUCCEEDED
+    replayed = replay(cluster.store, of_reply(job.record()), parse_task("reduce-0"))
+    assert list(replayed) == list(job.results())
 
 
 class FailsLast(Mapper):

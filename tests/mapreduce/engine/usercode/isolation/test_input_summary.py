@@ -31,6 +31,7 @@ PIPELINES = {
     "reducer": lambda rate: rates(rate).group_by("trial").map(draw),
     "later reducer": lambda rate: rates(rate).shuffle().group_by("trial").map(draw),
     "persisted": lambda rate: rates(rate).persist(runner="inline").map(draw),
+    "reducer of a file": lambda rate: from_file(rate / 3).group_by(len).map(draw),
     "file": lambda rate: from_file(rate).map(draw),
 }
 

@@ -1,8 +1,8 @@
 """Decides which nodes are *homes*: nodes that store a copy of all that their host's tasks write.
 
 That copy need not cross the network. But a home receives data in proportion to its host's work
-instead of its share of the ring. So a node is a home only if these two are alike, and if it has
-free space.
+instead of its share of the ring. So a node is a home only if its host's share of the slots is not
+much larger than its share of the ring, and if the node has free space.
 """
 
 from collections import Counter
@@ -10,7 +10,7 @@ from collections.abc import Mapping
 
 from dynamo.store import Store, neighbourhood, partition_owners, short_of_space
 from mapreduce.engine.plan.specs import NodeSite
-from mapreduce.engine.scheduling.status import Geography
+from mapreduce.engine.scheduling.events import Geography
 
 MAX_EXCESS = 1.5
 """How many times its share of the ring a host's share of the slots may be.
@@ -27,7 +27,7 @@ def ring_shares(store: Store) -> dict[str, float]:
 
 
 def sites(shares: Mapping[str, float], geography: Geography) -> dict[str, NodeSite]:
-    """Describe the nodes that have `shares`.
+    """Describe each node, given the result of `ring_shares`.
 
     >>> geography = Geography({"a": "big", "b": "small"}, {}, Counter(big=4, small=4))
     >>> [site.is_home for site in sites({"a": 0.75, "b": 0.25}, geography).values()]

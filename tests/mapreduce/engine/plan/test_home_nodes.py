@@ -11,8 +11,10 @@ from dynamo.files.writing import EXTENT_BYTES
 from dynamo.store import Neighbourhood
 from dynamo.values.domains import Site
 from mapreduce.data.outputs.home import Home
-from mapreduce.engine.runs import home_nodes
-from mapreduce.engine.scheduling.status import Geography
+from mapreduce.engine.plan import home_nodes
+from mapreduce.engine.scheduling.events import Geography, JobStarted, WorkerReported
+from mapreduce.engine.scheduling.resources import Resources
+from mapreduce.engine.scheduling.scheduler import Scheduler
 from tests.support.ring_store import on_sites
 
 OUTPUT_EXTENTS = 6400
@@ -68,3 +70,11 @@ def test_no_node_receives_much_more_than_its_share(capacities, slots, tasks):
 def test_node_that_is_short_of_space_is_no_home():
     near, _ = written(EQUAL, EQUAL, tasks=400, short_of_space=HOSTS[:5])
     assert 0.5 < near < 0.75
+
+
+def test_only_workers_that_can_run_the_job_count():
+    scheduler = Scheduler()
+    for host, slots in ("large", 8), ("small", 2):
+        scheduler.handle(WorkerReported(host, host, slots, host=host), 0.0)
+    scheduler.handle(JobStarted("job", ((),), (), request=Resources(cpus=4)), 0.0)
+    assert scheduler.geography("job").slots == {"large": 8}

@@ -12,14 +12,14 @@ from dynamo.values.domains import Site
 from dynamo.values.ring import Ring
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.options import REDUCERS_LIMIT
-from mapreduce.engine.plan.specs import NodeSite
-from mapreduce.engine.runs.salts import (
+from mapreduce.engine.plan.salts import (
     MAX_CANDIDATES,
     MAX_LOOKUPS,
     choose_salts,
     holders,
     salts_of_task,
 )
+from mapreduce.engine.plan.specs import NodeSite
 from mapreduce.engine.shuffle.pieces import PIECE_COPIES
 from tests.support.ring_store import StoreWithRing, equal_nodes, on_sites
 
@@ -61,7 +61,7 @@ def holders_for_task(store, sites, near, down=(), is_home=True):
     """Return each reducer's planned first holder, and the holders that a map task chooses."""
     store.neighbourhood = Neighbourhood(frozenset(near), frozenset(down))
     described = {site.node: NodeSite(site.zone, site.host, is_home) for site in sites}
-    planned = choose_salts(store, "sort.1", 40)
+    planned = choose_salts(store, "sort.1", 1000)
     chosen = salts_of_task(store, "sort.1", planned, described)
     return [
         (holders(store, "sort.1", reducer, salt)[0], holders(store, "sort.1", reducer, other))

@@ -12,13 +12,13 @@ other salts, and still finds all pieces.
 """
 
 import functools
+import itertools
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping
 
 from dynamo.store import Store, neighbourhood, partition_owners
-from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan import home_nodes, store_keys
 from mapreduce.engine.plan.specs import NodeSite
-from mapreduce.engine.runs import home_nodes
 from mapreduce.engine.shuffle.pieces import PIECE_COPIES
 
 MAX_CANDIDATES = 64
@@ -27,6 +27,9 @@ MAX_SALTS = 256
 """A salt is one byte."""
 MAX_LOOKUPS = 32_768
 """Limits the time to plan a subjob. With many reducers, a few candidates for each are enough."""
+
+_latest_salts: dict[object, bytes] = {}
+"""The last result of `salts_of_task`, because the next task of a process usually needs the same."""
 
 
 def holders(store: Store, subjob: str, reducer: int, salt: int) -> tuple[str, ...]:
@@ -70,24 +73,39 @@ def salts_of_task(
     down = neighbourhood(store).down
     pairs = {owners[:PIECE_COPIES] for owners in partition_owners(store)}
     flaws = {pair: _flaws(pair, sites, down) for pair in pairs}
+    question = subjob, planned, homes, frozenset(flaws.items())
+    if question not in _latest_salts:
+        _latest_salts.clear()
+        _latest_salts[question] = _search(store, subjob, planned, homes, flaws)
+    return _latest_salts[question]
 
-    def rank(pair: tuple[str, ...], first: str) -> tuple[object, ...]:
-        # The ring may have changed just now.
-        return flaws.get(pair, (True,)), first not in pair, homes.isdisjoint(pair)
 
-    best = functools.cache(lambda first: min(rank(pair, first) for pair in pairs))
-    salts = bytearray(planned)
-    for reducer, salt in enumerate(planned):
-        pair = holders(store, subjob, reducer, salt)
-        first = "".join(pair[:1])
-        chosen = rank(pair, first)
-        for other in range(min(MAX_SALTS, MAX_LOOKUPS // len(planned))):
-            if chosen <= best(first):
+def _search(
+    store: Store,
+    subjob: str,
+    planned: bytes,
+    homes: frozenset[str],
+    flaws: Mapping[tuple[str, ...], tuple[bool, ...]],
+) -> bytes:
+    """Replace each salt by the first that has the best holders among all pairs in `flaws`."""
+
+    def rank(pair: tuple[str, ...], reducer_nodes: tuple[str, ...]) -> tuple[object, ...]:
+        misses_reducer = set(reducer_nodes).isdisjoint(pair)
+        # A pair is unknown if the ring has changed just now.
+        return flaws.get(pair, (True,)), misses_reducer, homes.isdisjoint(pair)
+
+    best_rank = functools.cache(lambda nodes: min(rank(pair, nodes) for pair in flaws))
+
+    def best_salt(reducer: int, planned_salt: int) -> int:
+        nodes = holders(store, subjob, reducer, planned_salt)[:1]
+        ranks: dict[int, tuple[object, ...]] = {}
+        for salt in (planned_salt, *range(MAX_SALTS)):
+            ranks[salt] = rank(holders(store, subjob, reducer, salt), nodes)
+            if ranks[salt] <= best_rank(nodes):
                 break
-            if (of_other := rank(holders(store, subjob, reducer, other), first)) < chosen:
-                chosen = of_other
-                salts[reducer] = other
-    return bytes(salts)
+        return min(ranks, key=ranks.__getitem__)
+
+    return bytes(itertools.starmap(best_salt, enumerate(planned)))
 
 
 def _flaws(
