@@ -1,7 +1,8 @@
 """The part of a task's random seed that tells its input from other inputs.
 
 A reused task must have drawn what a new task would draw, so a map task's summary depends only on
-its own split. The user's files are summarized by the split's size and its first bytes.
+its own split. The user's files are summarized by the split's size and its first bytes. A URL's
+version replaces these bytes, because each request to a remote storage is slow, and may cost money.
 """
 
 import contextlib
@@ -43,10 +44,12 @@ def summary_of(
 
 
 def _head_of(split: Split, sources: Sources) -> bytes:
-    """Return the first bytes of a split, as they are stored."""
+    """Return the first bytes of a split as they are stored, or the version of its URL."""
     first = next((part for part in split.slices if part.size_bytes and not part.stand_in), None)
     if first is None:
         return b""
+    if first.source == "url":
+        return first.version.encode()
     head = b""
     source = sources[first.source]
     source.prepare([first])

@@ -1,4 +1,4 @@
-"""A job that was started by a master of an earlier version finishes under the current version.
+"""A job that was started by a master of an earlier version starts again under the current version.
 
 `half_done_8ca54fd.json` contains the store as that version left it, with two of three map tasks in
 the journal. To record another version, run this file with that version's Python, from its root
@@ -90,7 +90,7 @@ def test_job_started_by_an_earlier_version_finishes_after_the_upgrade(tmp_path, 
             return records.load(store)["wc"].state is not JobState.RUNNING
 
         yield_until(has_ended, "the end")
-    assert sorted(ran) == ["map-00002", "reduce-00000", "reduce-00001"]
+    assert sorted(ran) == ["map-00000", "map-00001", "map-00002", "reduce-00000", "reduce-00001"]
     expected = [f"{word}\t{count}" for word, count in Counter("".join(TEXTS).split()).items()]
     assert sorted(b"".join(parts(store)).decode().splitlines()) == sorted(expected)
     assert list(store.list("piece:{")) == []
