@@ -39,11 +39,13 @@ def sites(shares: Mapping[str, float], geography: Geography) -> dict[str, NodeSi
     for node, share in shares.items():
         by_host[hosts[node]] += share
     all_have_workers = all(host and slots[host] for host in by_host)
+    # A node that has just joined would seem to be far from all others, and attract all pieces.
+    domains = geography.domains if geography.domains.keys() >= shares.keys() else {}
 
     def site(node: str, host: str) -> NodeSite:
         is_even = slots[host] <= MAX_EXCESS * by_host[host] * slots.total()
         is_home = all_have_workers and shares[node] > 0 and is_even
-        return NodeSite(*geography.domains.get(node, ("", host)), is_home)
+        return NodeSite(*domains.get(node, ("", "")), is_home)
 
     return {node: site(node, host) for node, host in hosts.items()}
 
