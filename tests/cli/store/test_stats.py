@@ -51,7 +51,7 @@ def status(
         "requests": {**dict.fromkeys(REQUESTS, quiet), "put": puts},
         "commits": {**quiet, "writes": dict.fromkeys(("p50", "p95", "p99", "p99_9"), 1.0)},
         "queues": {"inbox_requests": 2},
-        "disk": {"used_bytes": 5 << 20, "free_bytes": 7 << 30},
+        "disk": {"used_bytes": 5 << 20, "free_bytes": 7 << 30, "space": "ok"},
         "process": {
             "version": "0.1.0",
             "memory_bytes": 70 << 20,
