@@ -29,7 +29,7 @@ def status(name, down=(), **sections):
         "ring": {"epoch": 1, "partitions": 4},
         "members": {peer: peer not in down for peer in NODES if peer != name},
         "down_s": {},
-        "disk": {},
+        "disk": {"space": "ok"},
         "hints": {},
         "anti_entropy": {"peers": {}, "filling": {}},
         "process": {"version": "1"},
@@ -73,7 +73,7 @@ def names(observation, config):
             "NO_READ_QUORUM NO_WRITE_QUORUM" + 3 * " node_unreachable",
         ),
         ({"n1": OLD_HINTS}, "hints_undelivered"),
-        ({"n1": {"disk": {"damaged": True}}}, "database_damaged"),
+        ({"n1": {"disk": {"space": "ok", "damaged": True}}}, "database_damaged"),
         ({"n1": {"damaged": {"waiting": 1, "waits_for": {"k": "n2"}}}}, "corrupt_copies"),
         (
             {"n1": {"damaged": {"waiting": 1, "waits_for": {"k": "no other copy"}}}},
