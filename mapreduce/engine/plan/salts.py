@@ -72,7 +72,9 @@ def salts_of_task(
     homes = home_nodes.near(store, sites)
     down = neighbourhood(store).down
     pairs = {owners[:PIECE_COPIES] for owners in partition_owners(store)}
-    flaws = {pair: _flaws(pair, sites, down) for pair in pairs}
+    # A node that has joined since the master described the sites must not seem to be far away.
+    known = sites if all(node in sites for pair in pairs for node in pair) else {}
+    flaws = {pair: _flaws(pair, known, down) for pair in pairs}
     question = subjob, planned, homes, frozenset(flaws.items())
     if question not in _latest_salts:
         _latest_salts.clear()

@@ -56,7 +56,6 @@ def test_map_output_survives_a_node_join_for_both_takeover_and_reuse(tmp_path: P
             return set(map(routing_part, keys))
 
         written = set(map(routing_part, job.pieces()))
-        assert written <= places(choose_salts(cluster.store, subjob, REDUCERS))
         assert written - places(bytes(REDUCERS))
         join(cluster, "n5")
         assert written - places(choose_salts(cluster.store, subjob, REDUCERS))

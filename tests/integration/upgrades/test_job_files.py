@@ -41,6 +41,10 @@ job = matches.shuffle(reducers=2).map(row).filter("n % 2 = 0 AND square = n * n"
 """A job file whose join pauses in its last map task while the file $HOLD exists."""
 
 
+def without_noise(rows):
+    return [row.partition(", 'noise'")[0] for row in rows]
+
+
 def test_stored_and_half_finished_jobs_give_the_same_rows_after_an_upgrade(
     tmp_path, tmp_path_factory
 ):
@@ -80,6 +84,8 @@ def test_stored_and_half_finished_jobs_give_the_same_rows_after_an_upgrade(
         create(THIS, "new", "job = job.to_job()")
         for name in "stored", "compiled", "new":
             run(THIS, f"mapreduce run_job {name}")
-            assert rows_of(THIS, name) == expected, name
+        assert rows_of(THIS, "stored") == rows_of(THIS, "compiled") == expected
+        # Only stored jobs keep their random numbers.
+        assert without_noise(rows_of(THIS, "new")) == without_noise(expected)
     finally:
         THIS.run(tmp_path, "mapreduce", "down")

@@ -99,6 +99,12 @@ def test_copies_of_a_piece_are_on_different_hosts_and_zones(sites, domain):
         assert domain_of[pair[0]] != domain_of[pair[1]]
 
 
+def test_node_that_the_master_has_not_described_attracts_no_pieces():
+    sites = hosts(1, 4)
+    chosen = holders_for_task(on_sites(sites), sites[:3], [], is_home=False)
+    assert all(first == pair[0] for first, pair in chosen)
+
+
 def test_map_task_stores_no_piece_on_a_node_that_is_down():
     sites = hosts(8)
     chosen = holders_for_task(on_sites(sites), sites, ["n1.0"], down=["n2.0", "n3.0"])
