@@ -11,7 +11,6 @@ from msgspec.structs import asdict, replace
 from dynamo.store import Store
 from mapreduce.columns.sightings import heavy_loss
 from mapreduce.data.inputs import Files
-from mapreduce.data.inputs.reader import Sources
 from mapreduce.data.locations import is_url
 from mapreduce.data.outputs import open_output
 from mapreduce.engine.plan.reject_limit import rejects_in
@@ -85,9 +84,8 @@ def _run_map_or_reduce(
         current_folder(),
         keeps_pieces=subjob.spec.reuses,
     )
-    sources = Sources(host.store, environment.folder)
     with (
-        loaded.code.task(subjob, task_spec, sources) as program,
+        loaded.code.task(subjob, task_spec) as program,
         attempts.open_attempt(subjob, task_spec, program, environment, selection) as task,
     ):
         task.context._engine.hide_secrets = functools.partial(masking.masked, env=env)

@@ -7,6 +7,7 @@ have run, so a task still keeps a part in which it recognises `env`: see `shows_
 """
 
 import ast
+import functools
 import linecache
 import os
 import re
@@ -30,24 +31,26 @@ class Assignments:
     """The targets of the assignments that a task does not repeat when it imports the modules."""
 
     def __init__(self) -> None:
-        self._targets: dict[str, set[Target]] = {}
-        for module in own_modules(False, ()):
-            statements = tree_of(_source(vars(module).get("__file__") or "")).body
-            if module.__name__ != "__main__":
-                statements = [node for node in statements if isinstance(node, _DEFINITIONS)]
-            self._targets[module.__name__] = set(_targets_in(statements))
-        for cell in filter(_CELL.fullmatch, list(linecache.cache)):
-            self._targets[cell] = set(_targets_in(tree_of(_source(cell)).body))
+        files = {m.__name__: vars(m).get("__file__") or "" for m in own_modules(False, ())}
+        files |= {cell: cell for cell in filter(_CELL.fullmatch, list(linecache.cache))}
+        self._sources = {name: _source(path) for name, path in files.items()}
 
     def below(self, module: str, name: str) -> set[Target]:
         """Return the paths to the parts of a module's variable that other modules change."""
         return {
             target[target.index(name) + 1 :]
-            for source, targets in self._targets.items()
-            if source != module
-            for target in targets
+            for other, source in self._sources.items()
+            if other != module and name in source
+            for target in _targets_of(source, other == "__main__" or bool(_CELL.fullmatch(other)))
             if name in target[:-1]
         }
+
+
+@functools.lru_cache(maxsize=4096)
+def _targets_of(source: str, is_program: bool) -> frozenset[Target]:
+    """Return the targets in a source. Tasks run the top level of a module themselves."""
+    statements = [n for n in tree_of(source).body if is_program or isinstance(n, _DEFINITIONS)]
+    return frozenset(_targets_in(statements))
 
 
 def shows_env(key: object, value: object, env: Mapping[str, str]) -> bool:

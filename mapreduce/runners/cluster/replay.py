@@ -23,7 +23,6 @@ from mapreduce.cluster import records
 from mapreduce.cluster.master.stored import saved_subjobs
 from mapreduce.data.formats.pickled import NO_KEY
 from mapreduce.data.inputs import Split
-from mapreduce.data.inputs.reader import Sources
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.data.slices import summary_of_splits
 from mapreduce.engine.plan import auto_reducers, store_keys
@@ -152,8 +151,7 @@ class _Replay(NamedTuple):
         """Yield the context for a task, whose named outputs go to the scratch folder."""
         folder = FolderOutput(self.environment.scratch / "named")
         output = AttemptOutput(self.subjob, task_spec.attempt, folder, folder)
-        sources = Sources(self.environment.store, self.environment.folder)
-        with output, self.code.task(self.subjob, task_spec, sources) as program:
+        with output, self.code.task(self.subjob, task_spec) as program:
             task = attempts.make_context(
                 self.subjob,
                 task_spec,

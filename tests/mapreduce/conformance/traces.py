@@ -311,7 +311,7 @@ job = Job("traces", mapper=Traces, reducer=Kinds, split_bytes=10)
 TASKS = 4
 TEXT = b"aaaaaaaaa\n" * TASKS
 """As many splits of the job."""
-RANDOM = ["0.08271699556928358", "0.09575369800944622", "0.6654265152682038", "0.9422113327226891"]
+RANDOM = ["0.18231669269674677", "0.25626274715208586", "0.31227796289964205", "0.9244807015178612"]
 """What `random_number` gives in them, wherever they run."""
 
 

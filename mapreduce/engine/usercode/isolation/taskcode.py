@@ -8,7 +8,6 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 
-from mapreduce.data.inputs.reader import Sources
 from mapreduce.engine.plan.specs import (
     IsolationCost,
     JobSpec,
@@ -98,15 +97,8 @@ class TaskCode:
         return self._code
 
     @contextlib.contextmanager
-    def task(
-        self, subjob: SubjobSpec, task_spec: Task, sources: Sources | None = None
-    ) -> Iterator[Program]:
-        """Provide the program in its initial state for one task, or raise `LoadedOnce`.
-
-        A task that will call the user's mapper passes `sources`, because its input is part of the
-        seed of its random numbers.
-        """
-        summary = summary_of(subjob, task_spec, self._side_files, sources)
+    def task(self, subjob: SubjobSpec, task_spec: Task) -> Iterator[Program]:
+        """Provide the program in its initial state for one task, or raise `LoadedOnce`."""
         began = time.perf_counter() - self._saving_s
         uncopied = self._isolate() if self._is_used else ()
         seconds = time.perf_counter() - began
@@ -116,7 +108,7 @@ class TaskCode:
         self._is_used = True
         self._saving_s = 0.0
         self._watch_part(subjob, task_spec)
-        self._randomness.begin(subjob, task_spec, summary)
+        self._randomness.begin(subjob, task_spec, summary_of(subjob, task_spec, self._side_files))
         try:
             with self._randomness.reseeded(self._code.generators), working_in(self._folder):
                 yield self._code.program

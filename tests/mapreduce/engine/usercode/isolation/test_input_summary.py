@@ -21,7 +21,7 @@ def rates(rate):
 
 
 def from_file(rate):
-    Path("trials.txt").write_text(f"{rate}\n")  # both rates have the same length
+    Path("trials.txt").write_text(f"{rate / 3}\n")
     return Dataset.read("trials.txt")
 
 
@@ -30,8 +30,7 @@ PIPELINES = {
     "portions": lambda rate: rates(rate).map(draw, per_task=1),
     "reducer": lambda rate: rates(rate).group_by("trial").map(draw),
     "later reducer": lambda rate: rates(rate).shuffle().group_by("trial").map(draw),
-    "persisted": lambda rate: rates(rate).persist(runner="inline").map(draw),
-    "reducer of a file": lambda rate: from_file(rate / 3).group_by(len).map(draw),
+    "reducer of a file": lambda rate: from_file(rate).group_by(len).map(draw),
     "file": lambda rate: from_file(rate).map(draw),
 }
 
