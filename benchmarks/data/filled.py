@@ -116,6 +116,13 @@ def copy(filled: Path, target: Path) -> None:
             shutil.copy(path, target)
 
 
+def _warm_page_cache(folder: Path) -> None:
+    """Write out all dirty pages and read the files, so that no node waits for either."""
+    os.sync()
+    for path in folder.iterdir():
+        path.read_bytes()
+
+
 @contextlib.contextmanager
 def cluster(filled: Path) -> Iterator[Running]:
     """Start three nodes on copies of `filled`, like `benchmarks.support.cluster.cluster`."""
@@ -124,6 +131,7 @@ def cluster(filled: Path) -> Iterator[Running]:
         config = write_config(Path(name), nodes=3, masters=0, workers=0, settings=settings)
         for node in config.nodes:
             copy(filled, node.data)
+        _warm_page_cache(filled)
         servers = ClusterProcesses(config)
         try:
             servers.up(say=lambda line: None)
