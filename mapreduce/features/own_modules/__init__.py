@@ -11,6 +11,7 @@ the laptop's paths, devices and passwords. Tasks compare checksums instead, and 
 submitter_checksums  describes the variables in the submitting program; read this first
 search               finds the variables that the job's code names
 writes               finds the variables that a function changes
+holders              finds and replaces their objects in default arguments and closures
 value_file           the private file with their values
 program_values       writes that file
 task_values          sets the variables in a task process

@@ -8,11 +8,15 @@ have run, so a task still keeps a part in which it recognises `env`: see `shows_
 
 import ast
 import functools
+import inspect
 import linecache
 import os
 import re
 from collections.abc import Iterator, Mapping
+from types import CodeType, FunctionType
+from typing import NamedTuple
 
+from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.engine.usercode.shipping.pickling import own_modules
 from mapreduce.features.own_modules.env_reads import tree_of
 from mapreduce.features.own_modules.writes import CHANGING_METHODS
@@ -21,6 +25,13 @@ Target = tuple[object, ...]
 """The names and constant keys in the target of an assignment, such as ("cfg", "URLS", "api")."""
 ANY = ...
 """The last step of a target if the statement does not show which entries it changes."""
+
+
+class MethodCall(NamedTuple):
+    """The last step of a target if the statement calls a method, which may assign attributes."""
+
+    name: str
+
 
 _CELL = re.compile(r"<ipython-input-.*|.*/ipykernel_\d+/\d+\.py")
 """The names under which IPython and Jupyter keep the source of cells."""
@@ -36,21 +47,60 @@ class Assignments:
         self._sources = {name: _source(path) for name, path in files.items()}
 
     def below(self, module: str, name: str) -> set[Target]:
-        """Return the paths to the parts of a module's variable that other modules change."""
+        """Return the paths to the parts of a module's variable that change after its import."""
         return {
             target[target.index(name) + 1 :]
             for other, source in self._sources.items()
-            if other != module and name in source
-            for target in _targets_of(source, other == "__main__" or bool(_CELL.fullmatch(other)))
+            if name in source
+            for target in _targets_of(source, _is_program(other), other == module)
             if name in target[:-1]
         }
 
 
+def _is_program(module: str) -> bool:
+    return module == "__main__" or bool(_CELL.fullmatch(module))
+
+
 @functools.lru_cache(maxsize=4096)
-def _targets_of(source: str, is_program: bool) -> frozenset[Target]:
-    """Return the targets in a source. Tasks run the top level of a module themselves."""
-    statements = [n for n in tree_of(source).body if is_program or isinstance(n, _DEFINITIONS)]
+def _targets_of(source: str, is_program: bool, has_variable: bool) -> frozenset[Target]:
+    """Return the targets in a source, except in the statements that run when tasks import it.
+
+    In the module that has the variable, that may be any function that the module itself names.
+    """
+    tree = tree_of(source)
+    statements = [n for n in tree.body if is_program or isinstance(n, _DEFINITIONS)]
+    if has_variable:
+        named = {node.id for node in ast.walk(tree) if isinstance(node, ast.Name)}
+        functions = (node for node in statements if isinstance(node, ast.FunctionDef))
+        statements = [f for f in functions if f.name not in named and not f.decorator_list]
     return frozenset(_targets_in(statements))
+
+
+def targets_of_method(kind: type, name: str) -> set[Target]:
+    """Return the parts of `self` that a method of the user's class changes, also through others."""
+    targets = set()
+    names = [name]
+    for called in names:
+        method = inspect.getattr_static(kind, called, None)
+        if type(method) is not FunctionType or not is_own(method.__module__):
+            continue
+        code = method.__code__
+        nodes = ast.walk(tree_of(_source(code.co_filename)))
+        functions = (node for node in nodes if isinstance(node, ast.FunctionDef))
+        spellings: list[ast.stmt] = [node for node in functions if _defines(node, code)]
+        for owner, *steps in _targets_in(spellings):
+            match steps if (owner,) == code.co_varnames[:1] else None:
+                case [MethodCall(other)]:
+                    names += {other}.difference(names)
+                case ["__dict__", *rest]:
+                    targets.add(tuple(rest))
+                case [_, *_]:
+                    targets.add(tuple(steps))
+    return targets
+
+
+def _defines(node: ast.FunctionDef, code: CodeType) -> bool:
+    return code.co_firstlineno in (node.lineno, *(part.lineno for part in node.decorator_list))
 
 
 def shows_env(key: object, value: object, env: Mapping[str, str]) -> bool:
@@ -84,6 +134,8 @@ def _target_of(node: ast.AST) -> Target:
             return *_steps(owner), ANY
         case ast.Call(ast.Attribute(owner, method)) if method in CHANGING_METHODS:
             return *_steps(owner), ANY
+        case ast.Call(ast.Attribute(owner, method)):
+            return *_steps(owner), MethodCall(method)
     return ()
 
 

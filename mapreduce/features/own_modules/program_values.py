@@ -12,7 +12,13 @@ from typing import Any, BinaryIO
 
 from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.features.own_modules import env_reads, value_file
-from mapreduce.features.own_modules.assignments import ANY, Assignments, Target
+from mapreduce.features.own_modules.assignments import (
+    ANY,
+    Assignments,
+    MethodCall,
+    Target,
+    targets_of_method,
+)
 from mapreduce.features.own_modules.checksums import attributes_of, checksum
 from mapreduce.features.own_modules.search import Search, comes_with_use, function_in
 from mapreduce.features.own_modules.value_file import (
@@ -46,6 +52,7 @@ def write(file: BinaryIO, search: Search, env: Mapping[str, str]) -> set[str]:
     variables = defaultdict(list)
     assignments = Assignments() if env_reads.changed(env) else None
     assigned: list[tuple[str, Target, Slot]] = []
+    extended: list[tuple[str, Target, int]] = []
     for place, (value, total) in found.items():
         name = place.partition(":")[2].rpartition(".")[2]
         prefix = place.removesuffix(name)
@@ -55,6 +62,9 @@ def write(file: BinaryIO, search: Search, env: Mapping[str, str]) -> set[str]:
         targets = (
             assignments.below(place.partition(":")[0], name) if assignments and has_parts else ()
         )
+        for *path, key in targets:
+            if key is ANY and isinstance(items := value_file.part_at(value, path), list | set):
+                extended.append((prefix, (name, *path), len(items)))
         for *path, key in (part for target in targets for part in _parts(value, target)):
             label = ".".join(map(str, [place, *path, key]))
             slot = writer.slot(key, label, value_file.part_at(value, [*path, key]))
@@ -66,6 +76,7 @@ def write(file: BinaryIO, search: Search, env: Mapping[str, str]) -> set[str]:
     contents = Contents(
         variables=dict(variables),
         assigned=assigned,
+        extended=extended,
         values=writer.values,
         late_modules=sorted(search.late_modules),
         changed_together=search.changed_together(),
@@ -83,9 +94,12 @@ def _parts(value: Any, target: Target) -> list[Target]:
     """Return the paths to the attributes or entries within `value` that a target stands for."""
     *path, key = target
     entries = value_file.entries_at(value, path)
+    owner = value_file.part_at(value, path)
+    if isinstance(key, MethodCall):
+        below = targets_of_method(type(owner), key.name)
+        return [part for steps in below for part in _parts(value, (*path, *steps))]
     if key is not ANY:
         return [target] if key in entries else []
-    owner = value_file.part_at(value, path)
     if isinstance(owner, list | set):
         return _parts(value, tuple(path)) if path else []  # it is sent whole
     # The attributes of a library's object, such as `os.environ`, are that library's business.
@@ -102,6 +116,7 @@ class _Writer:
         self._from_env = from_env
         self._file = file
         self._names = search.names
+        self._held = search.held
         self._changed = search.assigned()
         self._objects: list[Any] = []
         """The objects that `values` describe. Keeping them prevents the reuse of their ids."""
@@ -129,6 +144,7 @@ class _Writer:
         index = len(self.values)
         kind = self._kind_of(value, place, depth)
         described = Value(kind, place.partition(":")[0], value_file.outline(value))
+        described.is_held = id(value) in self._held
         self.values.append(described)
         self._objects.append(value)
         if kind != "definition":

@@ -14,12 +14,16 @@ from typing import Any
 from mapreduce.engine.usercode.shipping import lazy_imports
 from mapreduce.engine.usercode.shipping.imports import codes_in, imported_by
 from mapreduce.engine.usercode.shipping.ownership import is_own
-from mapreduce.features.own_modules import writes
+from mapreduce.engine.usercode.shipping.pickling import own_modules
+from mapreduce.features.own_modules import holders, writes
 from mapreduce.features.own_modules.checksums import attributes_of
+from mapreduce.values.snapshots import IMMUTABLE
 
 _CALLED_WITHOUT_NAME = {"__call__", "__enter__", "__getattr__", "setup", "map", "reduce"}
 """The methods that Python or the engine calls."""
 _LOOKUPS_BY_NAME = "getattr", "globals", "vars"
+_IMPORTS_BY_NAME = {"import_module"}, {"__import__"}, {"sys", "modules"}
+_CODE = ModuleType, type, FunctionType
 _WITH_CONTENT = (Enum, dict, list, set, frozenset, tuple, str, bytes, int, float)
 """Base classes whose instances hold data outside their attributes, and so are compared whole."""
 
@@ -36,6 +40,8 @@ class Search:
         """The names that the functions use."""
         self.late_modules: set[str] = set()
         """The modules that functions import when they are called, or that define a root's name."""
+        self.held: dict[int, object] = {}
+        """The objects in the default arguments and closures of imported functions, by their ids."""
         self._strings: set[str] = set()
         """The string constants of the functions, which a lookup by name may receive."""
         self._functions: list[FunctionType] = []
@@ -96,6 +102,38 @@ class Search:
         self.late_modules.update(filter(self._has_imported, imported))
         for name in (module, *imported):
             self.enter(sys.modules.get(name))
+        for other in self._imported_modules if self._imports_by_name else ():
+            self.enter(other)
+        if self._has_imported(module):
+            self._enter_held(function)
+
+    def _enter_held(self, function: FunctionType) -> None:
+        """Find the variables to which a function refers by `rates=settings.RATES`, or a closure."""
+        for value in holders.held_by(function):
+            if type(value) is FunctionType:
+                self.enter(value)
+            elif type(value) not in IMMUTABLE and not issubclass(type(value), _CODE):
+                self.held[id(value)] = value
+                for module, name in self._variables_by_id.get(id(value), ()):
+                    self.enter(module)
+                    self.names.add(name)
+
+    @functools.cached_property
+    def _imported_modules(self) -> list[ModuleType]:
+        return [module for module in own_modules(False, ()) if self._has_imported(module.__name__)]
+
+    @functools.cached_property
+    def _variables_by_id(self) -> dict[int, list[tuple[ModuleType, str]]]:
+        variables = defaultdict(list)
+        for module in self._imported_modules:
+            for name, value in attributes_of(module).items():
+                variables[id(value)].append((module, name))
+        return variables
+
+    @property
+    def _imports_by_name(self) -> bool:
+        """True if the code may reach any module, as with `import_module(f"plugins.{name}")`."""
+        return any(map(self.names.issuperset, _IMPORTS_BY_NAME))
 
     def _enter_class(self, kind: type) -> None:
         if not self._has_imported(kind.__module__):
@@ -116,6 +154,8 @@ class Search:
             for place, value in new:
                 self._found.add(place)
                 self.enter(value, place)
+                if self._imports_by_name and not issubclass(type(value), _CODE):
+                    self.late_modules.add(place.partition(":")[0])
                 yield place, value
 
     def _named(self) -> Iterator[tuple[str, Any]]:

@@ -25,7 +25,7 @@ from typing import Any, TypeVar
 
 from mapreduce.engine.usercode.shipping.loading import SentModule
 from mapreduce.errors import JobError
-from mapreduce.features.own_modules import env_reads, value_file
+from mapreduce.features.own_modules import env_reads, holders, value_file
 from mapreduce.features.own_modules.assignments import shows_env
 from mapreduce.features.own_modules.checksums import attributes_of, checksum
 from mapreduce.features.own_modules.env_watch import EnvWatch
@@ -114,6 +114,19 @@ class _Setter:
             if not is_from_env and (issubclass(type(owner), dict) or attributes_of(owner)):
                 self._visit(owner, slot)
         self._set_postponed()
+        self._check_extended()
+
+    def _check_extended(self) -> None:
+        """Raise `JobError` if a list that is computed from `env` lacks the program's additions."""
+        for prefix, path, length in self._contents.extended:
+            own = value_file.part_at(_namespace(prefix), path)
+            is_filled_by_tasks = path[-1] in self._contents.changed_together
+            if isinstance(own, list | set) and len(own) != length and not is_filled_by_tasks:
+                label = prefix.replace(":", ".") + ".".join(map(str, path))
+                raise JobError(
+                    f"the program adds items to {label}, but tasks compute that variable anew from "
+                    "the job's env: keep the added items in a variable of their own"
+                )
 
     def _set_postponed(self) -> None:
         while self._empty or self._waiting:
@@ -197,6 +210,8 @@ class _Setter:
             new = self._settled[slot.value] = self._like(slot, value, own)
         if new is own:
             return
+        if value.is_held and type(own) is type(new):
+            holders.replace(own, new)
         if self._from_env and isinstance(own, dict) and isinstance(new, dict):
             new.update({k: v for k, v in own.items() if f"{slot.label}[{k!r}]" in self._from_env})
         if issubclass(type(owner), type):

@@ -277,6 +277,38 @@ def test_variable_that_both_the_program_and_tasks_set(notebook, case):
     assert in_task_of(notebook, source, change) == expected
 
 
+RATES = "import collections, importlib, numpy, sys\nRATES = {}\n"
+REACHED_WITHOUT_ITS_NAME = {
+    "a default argument": "def f(rates=RATES): return rates[0]",
+    "a keyword's default": "def f(*, rates=RATES): return rates[0]",
+    "a closure": "def wrap(rates): return lambda: rates[0]\ng = wrap(RATES)\ndef f(): return g()",
+    "a method's default": "class C:\n def get(s, r=RATES): return r[0]\ndef f(): return C().get()",
+}
+
+
+@pytest.mark.max_cases(quick=4)
+@pytest.mark.parametrize("table", ["{0: 1}", "[1]", "collections.Counter([0])", "numpy.ones(1)"])
+@pytest.mark.parametrize("way", REACHED_WITHOUT_ITS_NAME)
+def test_function_that_holds_a_variables_object_sees_its_changes(notebook, way, table):
+    source = RATES.format(table) + REACHED_WITHOUT_ITS_NAME[way]
+    assert in_task_of(notebook, source, "m.RATES[0] = 9") == 9
+
+
+def test_default_argument_keeps_its_object_if_the_variable_is_rebound(notebook):
+    source = RATES.format("[1]") + "def f(rates=RATES): return rates, RATES"
+    assert in_task_of(notebook, source, "m.RATES = [9]") == ([1], [9])
+
+
+@pytest.mark.parametrize("module", ["importlib.import_module(NAME)", "__import__(NAME)"])
+def test_module_that_is_imported_by_a_computed_name(notebook, module):
+    notebook.write(notebook.home / "plugin.py", "LIMIT = 1")
+    source = f"import importlib\nNAME = 'plug' + 'in'\ndef f(): return {module}.LIMIT"
+    notebook.write(notebook.home / "m.py", source)
+    notebook.cell("import m, plugin\nplugin.LIMIT = 5\nfunction = lambda _: m.f()")
+    limits = Dataset.range(1).map(notebook.names["function"])
+    assert limits.collect(runner="inline", modules=["m.py", "plugin.py"]) == [5]
+
+
 BEHIND_A_FLAG = """
 is_ready, RATES, CACHE, loaded_at = False, {}, None, None
 def load(rate=1):
@@ -341,6 +373,37 @@ def test_cell_may_assign_parts_of_objects_that_are_computed_from_env(notebook, m
     cell = "<ipython-input-1-a1b2>"
     monkeypatch.setitem(linecache.cache, cell, (1, None, ASSIGNING.splitlines(True), cell))
     assert in_task_of(notebook, FROM_ENV.replace("(_)", "()"), ASSIGNING, env=LIVE) == EXPECTED
+
+
+WITH_SETTERS = """
+class Settings:
+    def __init__(self): self.host, self.limit = os.environ.get("M_HOST"), 1
+    def set_limit(self, limit): self.limit = limit
+    def tighten(this): this.set_limit(5)
+    def configure(self, **options): self.__dict__.update(options)
+    def describe(self): return self.host
+settings = Settings()
+def set_limit(limit): settings.limit = limit
+BLOCKED = [os.environ.get("M_HOST")]
+def f(): return settings.host, settings.limit, BLOCKED
+"""
+
+
+@pytest.mark.parametrize(
+    "call",
+    ["settings.set_limit(5)", "settings.tighten()", "settings.configure(limit=5)", "set_limit(5)"],
+)
+def test_setter_may_assign_parts_of_an_object_from_env(notebook, monkeypatch, call):
+    change = f"m.settings.describe(); m.{call}"
+    monkeypatch.setitem(linecache.cache, "<ipython-input-1>", (1, None, [change], ""))
+    assert in_task_of(notebook, WITH_SETTERS, change, env=LIVE) == ("live", 5, ["live"])
+
+
+def test_additions_to_a_list_from_env_are_refused(notebook, monkeypatch):
+    change = "m.BLOCKED.append('spam')"
+    monkeypatch.setitem(linecache.cache, "<ipython-input-1>", (1, None, [change], ""))
+    with pytest.raises((JobError, JobFailed), match=r"adds items to m\.BLOCKED"):
+        in_task_of(notebook, WITH_SETTERS, change, env=LIVE)
 
 
 @pytest.mark.slow
