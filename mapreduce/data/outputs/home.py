@@ -9,7 +9,7 @@ MAX_HOME_BYTES = 4 << 30
 
 @dataclass
 class Home:
-    """The home nodes of one attempt, and how many bytes all its files have stored there."""
+    """The home nodes of one attempt, and how many bytes all its files have written so far."""
 
     find_nodes: Callable[[], Collection[str]] = tuple
     written_bytes: int = 0

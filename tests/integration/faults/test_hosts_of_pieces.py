@@ -4,6 +4,8 @@ Each of five hosts is a network namespace with a node and a worker. The master i
 """
 
 import signal
+import subprocess
+import sys
 from collections import Counter
 
 import pytest
@@ -106,6 +108,75 @@ def test_maps_run_again_if_both_holders_of_a_piece_are_gone_for_good(network, tm
         for host in max((pair for pair in pairs if "n1" not in pair), key=pairs.get):
             kill_host(cluster, host)
         assert check_output(job)["map"]["lost_attempts"]
+
+
+def on_other_layout(folder, network, settings="", in_each_host=lambda number: ""):
+    """Return a cluster on the five hosts. `in_each_host` gives further lines for a host's node."""
+    cluster = ClusterOnHosts(folder, network, 1, settings, HOSTS)
+    text = cluster.config.path.read_text()
+    for number in range(1, len(HOSTS) + 1):
+        text = text.replace(f"[worker w{number}]", f"{in_each_host(number)}\n[worker w{number}]")
+    cluster.config.path.write_text(text)
+    cluster.reload(network)
+    return cluster
+
+
+def holders_of_pieces(cluster, job):
+    """Return the numbers of the hosts with a copy of each block, once for each copy."""
+    copies = (inspect.copies(key, cluster.config.node_addresses) for key in job.pieces())
+    return [[int(node[1:]) for node, copy in of_key.items() if copy.values] for of_key in copies]
+
+
+@pytest.mark.long
+def test_job_survives_the_loss_of_a_host_with_two_nodes(network, tmp_path):
+    def second_node(number):
+        return f"[node x{number}]\naddress = {network.address(f'n{number}')}:7405"
+
+    with on_other_layout(tmp_path, network, in_each_host=second_node) as cluster:
+        job = held_job(cluster, tmp_path, "reduce")
+        assert {len(set(hosts)) for hosts in holders_of_pieces(cluster, job)} == {PIECE_COPIES}
+        network.unplug("n3")
+        check_output(job)
+
+
+@pytest.mark.long
+def test_job_survives_the_loss_of_a_zone(network, tmp_path):
+    zone_of = {1: "a", 2: "b", 3: "b", 4: "c", 5: "c"}
+    with on_other_layout(tmp_path, network, "", lambda n: f"zone = {zone_of[n]}") as cluster:
+        job = held_job(cluster, tmp_path, "reduce")
+        zones = ({zone_of[host] for host in hosts} for hosts in holders_of_pieces(cluster, job))
+        assert set(map(len, zones)) == {PIECE_COPIES}
+        for host in "n2", "n3":
+            network.unplug(host)
+        check_output(job)
+
+
+@pytest.mark.long
+def test_pieces_have_one_copy_in_a_cluster_with_one_replica(network, tmp_path):
+    with on_other_layout(tmp_path, network, "replicas = 1") as cluster:
+        job = held_job(cluster, tmp_path, "reduce")
+        assert set(map(len, holders_of_pieces(cluster, job))) == {1}
+        check_output(job)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("host", ["n2", "clients"])
+def test_worker_that_has_joined_runs_a_job_with_or_without_a_node_on_its_host(
+    network, tmp_path, host
+):
+    with ClusterOnHosts(tmp_path, network, masters=1, hosts=HOSTS) as cluster:
+        for worker in cluster.config.workers:
+            cluster.kill("worker", worker.name)
+        words = "worker", "guest", "--join", cluster.config.masters[0].address, "--slots", "3"
+        command = network.command(host, [sys.executable, "-m", "mapreduce", *words])
+        with subprocess.Popen(command, cwd=tmp_path) as guest:
+            try:
+                job = held_job(cluster, tmp_path, "reduce")
+                holders = holders_of_pieces(cluster, job)
+                assert {len(set(hosts)) for hosts in holders} == {PIECE_COPIES}
+                check_output(job)
+            finally:
+                guest.terminate()
 
 
 @pytest.mark.faults

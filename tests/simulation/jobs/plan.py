@@ -24,6 +24,7 @@ TROUBLE = {
     "stragglers": "attempts take twenty times as long",
     "deadly": "attempts kill their worker",
     "gone": "pieces of finished maps become unreadable",
+    "hosts": "hosts with their workers and copies are killed, cut off, slow, full or replaced",
     "walls": "of three or more workers, two can't read each other's pieces",
     "wishes": "users kill, pause and resume jobs, kill tasks, and drain workers",
     "masters": "leaders die, or continue as if they still led",
@@ -138,6 +139,7 @@ class Plan:
     stragglers: float = 0.0
     deadly: float = 0.0
     gone: int = 0
+    hosts: int = 0
     walls: frozenset[frozenset[str]] = frozenset()
     """Pairs of workers that can't read each other's pieces while faults are injected."""
     wishes: int = 0
@@ -185,6 +187,7 @@ class Plan:
             commits=some(0.3),
             walls=_walls(dice, workers) if dice.random() < 0.3 else frozenset(),
             outages=int(some(1, 3)),
+            hosts=int(some(1, 3, 8)),
         )
         return _shared(plan)
 

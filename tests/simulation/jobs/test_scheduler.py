@@ -137,6 +137,7 @@ def test_every_kind_of_fault_occurs_in_some_job_simulation() -> None:
         *("leaders", "two leaders", "killed in a commit", "decisions refused", "replies refused"),
         *("reported again", "adopted", "early", "preempted", "backups", "returned"),
         *("Pause(paused=True)", "Pause(paused=False)", str(lifecycle.Kill()), "TaskKilled"),
+        *("host killed", "host cut off", "host slow", "host full", "host replaced"),
         *("succeeded", "failed", "killed"),
     }
     for seed in range(1, 101):

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from mapreduce.engine.runs import requests, tracker
 from mapreduce.engine.scheduling.events import OutageKind
 from tests.simulation.jobs.leader import Leader
+from tests.simulation.jobs.work import HOSTS
 
 if TYPE_CHECKING:
     from tests.simulation.jobs.worker import Worker
@@ -29,6 +30,7 @@ class FaultInjector:
             (plan.wishes, world.users.act),
             (plan.masters, self._change_masters),
             (plan.outages, self._begin_outage),
+            (plan.hosts, self._harm_host),
         ):
             for _ in range(count):
                 world.at(self._dice.uniform(0.0, plan.trouble_s), self._if_trouble, happens)
@@ -40,6 +42,8 @@ class FaultInjector:
         world.log("world", "the trouble ends")
         world.has_trouble = False
         world.store.walls = frozenset()
+        world.store.silent_hosts.clear()
+        world.store.full_hosts.clear()
         self._end_outage()
         for worker in world.workers.values():
             worker.stalled_until = world.now
@@ -84,6 +88,27 @@ class FaultInjector:
             self._world.log("store", f"loses the pieces of {attempt} of {attempt.task.job}")
             self._world.counted["pieces lost"] += 1
             del pieces[attempt]
+
+    def _harm_host(self) -> None:
+        """Let one fault strike a host's workers and its copies of pieces together."""
+        world, store = self._world, self._world.store
+        host, other = self._dice.sample(HOSTS, 2)
+        fault = self._dice.choice(("killed", "cut off", "slow", "full", "replaced"))
+        seconds = self._dice.choice((0.5, 3.0, 8.0, 100.0))
+        world.log(host, f"is {fault}")
+        world.counted[f"host {fault}"] += 1
+        if fault in ("killed", "replaced"):
+            store.move_copies(host, other if fault == "replaced" else None)
+        if fault in ("killed", "cut off", "full"):
+            hosts = store.full_hosts if fault == "full" else store.silent_hosts
+            hosts.add(host)
+            world.after(seconds, hosts.discard, host)
+        for worker in (w for w in world.workers.values() if w.plan.host == host and w.alive):
+            if fault == "killed":
+                worker.crash()
+                world.after(seconds, worker.restart)
+            elif fault in ("cut off", "slow"):
+                worker.stall(seconds if fault == "cut off" else seconds / 20)
 
     def _begin_outage(self) -> None:
         world = self._world

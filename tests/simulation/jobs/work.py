@@ -20,6 +20,8 @@ from mapreduce.engine.shuffle import pieces
 from mapreduce.features.outcomes import FullResult
 from tests.simulation.jobs.plan import StepPlan
 
+HOSTS = [f"h{number}" for number in range(4)]
+"""The hosts that have a node. Workers run on some of them."""
 BAD = -1
 """The record that makes the mapper raise."""
 WIDE = "w" * VALUE_LIMIT_BYTES
@@ -54,13 +56,34 @@ class Store:
     """Maps each attempt to the worker that stores its pieces."""
     walls: frozenset[frozenset[str]] = frozenset()
     """Pairs of workers that can't read each other's pieces."""
+    holders: dict[AttemptId, set[str]] = field(default_factory=dict)
+    """The hosts that have a copy of each attempt's pieces."""
+    silent_hosts: set[str] = field(default_factory=set)
+    full_hosts: set[str] = field(default_factory=set)
     outage: OutageKind | None = None
     """The current store outage, if any. No attempt can store its output during an outage."""
 
     def read(self, attempt: AttemptId, reader: str) -> list[Piece] | None:
         """Return an attempt's pieces, or None if the worker `reader` can't read them."""
         is_cut_off = frozenset((reader, self.makers.get(attempt, reader))) in self.walls
-        return None if is_cut_off else self.pieces.get(attempt)
+        has_no_holder = attempt in self.holders and self.holders[attempt] <= self.silent_hosts
+        return None if is_cut_off or has_no_holder else self.pieces.get(attempt)
+
+    def place(self, attempt: AttemptId, home: str) -> None:
+        """Store an attempt's pieces on two hosts that accept them, preferably on `home`."""
+        first = attempt.task.index % len(HOSTS)
+        hosts = dict.fromkeys([home, *HOSTS[first:], *HOSTS[:first]])
+        unable = self.silent_hosts | self.full_hosts
+        self.holders[attempt] = set(sorted(hosts, key=unable.__contains__)[: pieces.PIECE_COPIES])
+
+    def move_copies(self, old: str, new: str | None) -> None:
+        """Move a host's copies to another host, or lose them if there is none."""
+        for attempt, hosts in self.holders.items():
+            if old in hosts:
+                hosts.remove(old)
+                hosts.update([new] if new else [])
+                if not hosts:
+                    self.pieces.pop(attempt, None)
 
     def discard(self, attempt: AttemptId) -> None:
         self.pieces.pop(attempt, None)

@@ -215,6 +215,7 @@ class World:
 
     def run_map(self, assignment: Assignment, worker: str) -> FullResult:
         attempt = assignment.attempt
+        self.store.place(attempt, self.workers[worker].plan.host)
         return run_map(self.step(attempt), attempt, assignment.skipping, self.store, worker)
 
     def reduce_input(self, assignment: Assignment, worker: str) -> ReduceInput:

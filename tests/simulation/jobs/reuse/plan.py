@@ -64,7 +64,7 @@ class ReusePlan(Plan):
 def drawn(seed: int) -> ReusePlan:
     """Return a plan with the workers and faults of `Plan.drawn`, and several versions of a job."""
     dice = Random(seed)
-    base = Plan.drawn(2 * seed + 1).without("walls", "gone", "commits")
+    base = Plan.drawn(2 * seed + 1).without("walls", "gone", "hosts", "commits")
     versions = [first_version(dice.choice(GRAPHS), [dice.randint(0, 2) for _ in range(4)])]
     for number in range(1, dice.randint(3, 5)):
         starts_at = versions[-1].starts_at + dice.choice((0.0, 2.0, 10.0, 15.0))
