@@ -195,6 +195,11 @@ def portion_records(step: Step) -> int:
     return next((op.per_task for op in operations if isinstance(op, ToPortions)), 0)
 
 
+def seed_name(step: Step) -> str:
+    """Return a step's name in random seeds, which later operations don't change."""
+    return ", ".join(random_before_split.seed_name(m.operations) for m in chains_of(step)[0])
+
+
 def is_second_pass(step: Step) -> bool:
     """Return whether a step is the second of the two steps of `Dataset.shuffle`."""
     return any(isinstance(operation, SpreadKeys) for operation in chains_of(step)[0][0].operations)

@@ -17,6 +17,7 @@ from mapreduce.dataset.verbs.awaited import Awaited
 from mapreduce.dataset.verbs.chance import SplitPart
 from mapreduce.dataset.verbs.keying import ExpectPairs
 from mapreduce.engine.usercode.isolation import randomness
+from mapreduce.engine.usercode.isolation.entropy import Requests
 from mapreduce.errors import JobError
 
 FIRST_CHECKED = 10
@@ -34,11 +35,17 @@ def last_split_in(operations: Sequence[Operation]) -> int:
     return max((at for at, op in enumerate(operations) if isinstance(op, SplitPart)), default=0)
 
 
+def seed_name(operations: Sequence[Operation]) -> str:
+    """Return the labels of a mapper's operations, up to the first one that calls a function."""
+    end = next((at + 1 for at, op in enumerate(operations) if _calls_function(op)), None)
+    return " > ".join(filter(None, (operation.label for operation in operations[:end])))
+
+
 def watch_task(before: Sequence[Operation], context: Context) -> None:
     """Fail at a task's end if it has drawn numbers. `before` are its operations up to a split."""
     if not any(map(_calls_function, before)):
         return
-    has_drawn = randomness.watch()
+    has_drawn = randomness.watch(_counted_requests(context))
 
     def check(kind: object, error: BaseException | None, traceback: object) -> None:
         if error is None and has_drawn():
@@ -62,16 +69,22 @@ def watch_split(operations: Sequence[Operation], at: int, items: Items, context:
         return items
     if any(isinstance(operation, Awaited) for operation in after):
         # Async calls run in another thread, and may draw numbers while later items are computed.
-        return _checking(iter(items), [0])
+        return _checking(iter(items), [0], _counted_requests(context))
     gaps = itertools.chain([0] * FIRST_CHECKED, (1 << n for n in itertools.count()))
-    return _checking(iter(items), gaps)
+    return _checking(iter(items), gaps, _counted_requests(context))
 
 
-def _checking(items: Items, gaps: Iterable[int]) -> Items:
+def _counted_requests(context: Context) -> Requests:
+    requests = Requests()
+    context.ending.enter_context(requests.counting())
+    return requests
+
+
+def _checking(items: Items, gaps: Iterable[int], requests: Requests) -> Items:
     """Yield all items. For each gap, pass that many items unchecked and then check one item."""
     for gap in gaps:
         yield from itertools.islice(items, gap)
-        has_drawn = randomness.watch()
+        has_drawn = randomness.watch(requests)
         checked = list(itertools.islice(items, 1))
         if has_drawn():
             raise JobError(REFUSAL)

@@ -55,6 +55,12 @@ def is_for_user(frame: FrameType) -> bool:
     return True
 
 
+def is_users_own(frame: FrameType) -> bool:
+    """Return whether the frame runs code that the user has written."""
+    file = frame.f_code.co_filename
+    return not file.startswith(PACKAGES) and _owner(file) == "user"
+
+
 def is_in_per_process(frame: FrameType) -> bool:
     """Return whether the frame runs inside a `per_process` function."""
     return any(code.co_filename == PER_PROCESS for code in _codes_of(frame))

@@ -4,10 +4,11 @@ Each task gets different numbers, but all its attempts get the same numbers in e
 So results can be repeated, and reducers need not start again if a map runs twice.
 
 Each task computes its seed from the job file's name, the job's parameters, the step's number and
-the name of the step's mapper. The seed also includes something that differs between tasks. For a
-reduce task, this is the task's number. For a map task, it is the offset at which the task's input
-begins, plus the file's name if there are several input files. Lastly it includes a summary of the
-task's input, so that other items draw other numbers (`input_summary`).
+the name of the step's mapper. For a dataset, that name ends at the first function, so that later
+operations don't change the numbers. The seed also includes something that differs between tasks.
+For a reduce task, this is the task's number. For a map task, it is the offset at which the task's
+input begins, plus the file's name if there are several input files. Lastly it includes a summary of
+the task's input, so that other items draw other numbers (`input_summary`).
 
 A function that a program imports with `from random import ...` or `from numpy.random import ...` is
 pickled with a copy of the program's generator. Calling `random.seed` in a task does not affect that
@@ -27,6 +28,7 @@ from typing import Any
 
 from mapreduce.engine.plan import plan_version
 from mapreduce.engine.plan.specs import JobSpec, SubjobSpec, Task
+from mapreduce.engine.usercode.isolation.entropy import Requests
 from mapreduce.engine.usercode.isolation.referents import levels_below
 
 _NUMPY = "numpy.random"
@@ -193,10 +195,11 @@ def states() -> dict[str, bytes]:
     return {module.__name__: pickle.dumps(_state(module)) for module in _imported()}
 
 
-def watch() -> Callable[[], bool]:
+def watch(requests: Requests) -> Callable[[], bool]:
     """Return a function that tells whether the running task has drawn numbers since this call.
 
-    It covers the global generators, and the generator objects that are reseeded for each task.
+    It covers the global generators, the generator objects that are reseeded for each task, and the
+    `requests` to the operating system.
     """
     seeds, generators = _running[-1]
     if not seeds.is_watched:
@@ -207,12 +210,13 @@ def watch() -> Callable[[], bool]:
 
     global_before = states()
     own_before = own_states()
+    count_before = requests.count
 
     def has_drawn() -> bool:
         now = states()
         is_numpy_new = now.keys() != global_before.keys()
         expected = seeds.first_states() | global_before if is_numpy_new else global_before
-        return now != expected or own_states() != own_before
+        return now != expected or own_states() != own_before or requests.count != count_before
 
     return has_drawn
 
@@ -290,7 +294,8 @@ def _described_step(spec: JobSpec, step: int) -> str:
     """
     step = spec.first_pass(step)
     number = sum(not (s.is_second_pass or s.builds_key_filter) for s in spec.steps[:step])
-    return re.sub(" at 0x[0-9a-f]+", "", f"{number} {spec.steps[step].mapper}")
+    name = spec.steps[step].seed_name or spec.steps[step].mapper
+    return re.sub(" at 0x[0-9a-f]+", "", f"{number} {name}")
 
 
 def _seed(module: Any, text: str) -> None:

@@ -4,6 +4,7 @@ import contextlib
 import datetime
 import hashlib
 import random
+import tempfile
 import uuid
 import zoneinfo
 from decimal import Decimal
@@ -138,6 +139,15 @@ def numbers():
     return Dataset.range(300, per_task=300)
 
 
+def seeded_by(number):
+    return random.Random(number).random() + numpy.random.default_rng(number).random()
+
+
+def with_temporary_name(number):
+    with tempfile.NamedTemporaryFile():
+        return number
+
+
 def first_part(dataset):
     return dataset.split([0.5, 0.5])[0]
 
@@ -146,6 +156,11 @@ DRAWS_BEFORE = {
     "random": lambda: first_part(numbers().map(noisy)),
     "numpy": lambda: first_part(numbers().filter(lambda n: numpy.random.random() < 0.9)),
     "own generator": lambda: first_part(numbers().map(lambda n: GENERATOR.random())),
+    "unseeded numpy": lambda: first_part(
+        numbers().map(lambda n: numpy.random.default_rng().random())
+    ),
+    "unseeded random": lambda: first_part(numbers().map(lambda n: random.Random().random())),
+    "uuid": lambda: first_part(numbers().map(lambda n: str(uuid.uuid4()))).map(str),
     "one item": lambda: first_part(numbers().map(lambda n: noisy(n) if n == 234 else n)),
     "async": lambda: first_part(numbers().map(noisy_async)),
     "also after": lambda: first_part(numbers().map(noisy)).map(noisy),
@@ -157,6 +172,9 @@ DRAWS_BEFORE = {
 }
 NO_DRAWS_BEFORE = {
     "persisted": lambda: first_part(numbers().map(noisy).persist(**INLINE)),
+    "seeded by the item": lambda: first_part(numbers().map(seeded_by)),
+    "a library's names": lambda: first_part(numbers().map(with_temporary_name)),
+    "uuid after": lambda: first_part(numbers().map(str)).map(lambda n: str(uuid.uuid4())),
     "after": lambda: first_part(numbers().map(str)).map(noisy),
     "async after": lambda: first_part(numbers().map(str)).map(noisy_async),
     "later step": lambda: first_part(numbers().map(str)).sort().map(noisy),

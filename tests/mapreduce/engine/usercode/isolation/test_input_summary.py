@@ -61,6 +61,18 @@ def test_task_keeps_its_numbers_if_only_other_items_change():
     assert first_of(["a"]) == first_of(["a", "b"])
 
 
+def test_later_operations_do_not_change_the_numbers():
+    def is_low(row):
+        return row["x"] < 0.5
+
+    rows = Dataset.range(40).map(lambda n: {"n": n, "x": random.random()})
+    expected = rows.collect(runner="inline")
+    low, high = (rows.filter(f"x {sign} 0.5").collect(runner="inline") for sign in ("<", ">="))
+    assert sorted(low + high, key=lambda row: row["n"]) == expected
+    assert rows.filter(is_low).collect(runner="inline") == low
+    assert rows.sort("n").collect(runner="inline") == expected
+
+
 def test_job_of_plan_version_4_keeps_its_seeds_and_may_draw_before_a_split():
     def numbers(rate):
         job = rates(rate).map(draw).split([1.0])[0].to_job()
