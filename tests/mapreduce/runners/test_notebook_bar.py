@@ -1,9 +1,8 @@
 """A running job's progress bar in a real Jupyter kernel."""
 
 import pytest
-from jupyter_client.manager import KernelManager
 
-from tests.support.waiting import DEADLINE_S
+from tests.support import notebooks
 
 pytestmark = pytest.mark.slow
 
@@ -23,50 +22,12 @@ RUNNERS = {"inline": {"runner": "inline"}, "local": {}, "cluster": {"cluster": c
 """
 
 
-class Notebook:
-    def __init__(self, manager):
-        self.manager = manager
-        self.client = manager.client()
-        self.client.start_channels()
-        self.client.wait_for_ready(DEADLINE_S)
-
-    def run(self, cell, interrupt_at=None):
-        """Run a cell, and return its status and the successive contents of each display.
-
-        The cell is interrupted once it prints `interrupt_at`.
-        """
-        displays = {}
-
-        def note(message):
-            nonlocal interrupt_at
-            if message["msg_type"] in ("display_data", "update_display_data"):
-                content = message["content"]
-                displays.setdefault(content["transient"]["display_id"], []).append(content["data"])
-            elif interrupt_at and interrupt_at in message["content"].get("text", ""):
-                interrupt_at = None
-                self.manager.interrupt_kernel()
-
-        reply = self.client.execute_interactive(
-            cell, output_hook=note, timeout=DEADLINE_S, stop_on_error=False
-        )
-        return reply["content"].get("ename", "ok"), list(displays.values())
-
-
 @pytest.fixture(scope="module")
 def notebook(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("notebook")
-    manager = KernelManager(ip="127.0.0.1", connection_file=str(folder / "kernel.json"))
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("IPYTHONDIR", str(folder))
-        manager.start_kernel(cwd=folder)
-    try:
-        notebook = Notebook(manager)
+    with notebooks.opened(tmp_path_factory.mktemp("notebook")) as notebook:
         assert notebook.run(PREPARATION)[0] == "ok"
         yield notebook
         notebook.run("cluster.close()")
-        notebook.client.stop_channels()
-    finally:
-        manager.shutdown_kernel()
 
 
 each_runner = pytest.mark.parametrize("runner", ["inline", "local", "cluster"])
