@@ -5,6 +5,7 @@ Read dataset.py first.
     dataset      the sources and operations that users call, which build a graph of nodes
     computable   the actions, such as `collect` and `write`
     options      the types of their keyword arguments
+    advice/      errors that lead from the spellings of pandas and others to ours
     running/     runs the job, and returns its items
     plan/        compiles the graph to steps, whose mappers and reducers are chains of operations
     shuffles/    operations that move items between tasks

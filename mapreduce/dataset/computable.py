@@ -11,15 +11,16 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, NewType, TypeVar, Unpac
 from dynamo.store import Store
 from mapreduce.api.option_values import as_count
 from mapreduce.data.formats.contract import Batch, check_pyarrow
+from mapreduce.dataset.advice.hooks import Advised
 from mapreduce.dataset.base import batch_formats, operations
 from mapreduce.dataset.base.arguments import checked_shard
-from mapreduce.dataset.base.fields import function_of
+from mapreduce.dataset.base.fields import function_of, names_in
 from mapreduce.dataset.options import ActionOptions, ToJobOptions, WriteOptions
 from mapreduce.dataset.plan import explanation, filtered_joins, sizes, sources
 from mapreduce.dataset.plan.nodes import Apply, Node, Shuffle, Source, Union
 from mapreduce.dataset.running import actions, computing, frames, iteration, taking
 from mapreduce.dataset.shuffles import aggregation
-from mapreduce.dataset.verbs import batches, summaries
+from mapreduce.dataset.verbs import batches, keying, summaries
 from mapreduce.errors import JobError
 from mapreduce.job import Job, Runner
 from mapreduce.runners.local import pipes
@@ -49,14 +50,23 @@ def merge_options(
     return {"runner": runner, "cluster": cluster, "processes": processes, "reuse": reuse, **options}
 
 
-class Computable(Generic[T_co]):
+class Computable(Advised, Generic[T_co]):
     """The base class of `Dataset`, with its actions."""
 
     def __init__(self, node: Node) -> None:
         """Use `read`, `from_items`, `from_pandas` or `range` to make a dataset."""
         if not isinstance(node, Node):
-            raise JobError("make a dataset with Dataset.read(path) or Dataset.from_items(items)")
+            raise JobError(
+                "make a dataset with Dataset.read(path), Dataset.from_items(items) or "
+                "Dataset.from_pandas(frame)"
+            )
         self._node = node
+
+    def _group_fields(self) -> tuple[str, ...] | None:
+        match self._node:
+            case Shuffle(before=keying.KeyBy(method="group_by", key=key)):
+                return names_in(key)
+        return None
 
     def _then(self, *chain: operations.Operation) -> Computable[Any]:
         return Computable(Apply((self._node,), chain))
@@ -298,9 +308,22 @@ class Computable(Generic[T_co]):
 
     def _folded(self, fold: str, on: On[T_co], options: actions.Options) -> Any:
         """Compute the aggregate named `fold`, such as "sum", over the whole dataset."""
+        self._check_not_for_each_group(fold, on)
         before, after = aggregation.operations_for(None, {fold: (function_of(on), fold)})
         last = Shuffle((self._node,), before, after, {"reducers": 1})
         return next((row[fold] for row in Computable(last)._result(options)), None)
+
+    def _check_not_for_each_group(self, fold: str, on: On[T_co]) -> None:
+        """Refuse a call such as `group_by("town").sum("price")`, which would fail in a task."""
+        if (group_fields := self._group_fields()) is None:
+            return
+        is_row_field = isinstance(on, str) and on not in ("key", "value")
+        if is_row_field or (on is None and fold in ("sum", "mean")):
+            from mapreduce.dataset.advice import messages  # only errors need it
+
+            field = on if isinstance(on, str) else "price"
+            cause = f"can't compute a {fold} for each group"
+            raise JobError(messages.for_groups(cause, group_fields, field, fold))
 
     def reduce(
         self,

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Literal, Never, TypeVar, Unpack, get_args
 from mapreduce.api import JOB_INPUTS, Items, Result
 from mapreduce.api.option_values import as_count
 from mapreduce.data import formats
-from mapreduce.data.formats import hive
+from mapreduce.data.formats import hive, tabular
 from mapreduce.data.formats.contract import check_pyarrow
 from mapreduce.dataset.base import batch_formats
 from mapreduce.dataset.base.arguments import (
@@ -1348,6 +1348,13 @@ class Dataset(Computable[T_co]):
 
 
 def _node_of(other: object) -> Node:
-    if not isinstance(other, Dataset):
-        raise JobError(f"{other!r:.80} is not a Dataset: make one with Dataset.from_items(items)")
-    return other._node
+    if isinstance(other, Dataset):
+        return other._node
+    if tabular.is_table(other):
+        source = "from_pandas(frame)" if tabular.is_pandas(other) else "from_arrow(table)"
+        remedy = f"make one with Dataset.{source}"
+    elif isinstance(other, list | tuple) and any(isinstance(item, Dataset) for item in other):
+        remedy = "pass the datasets one by one, as in union(*datasets)"
+    else:
+        remedy = "make one with Dataset.from_items(items)"
+    raise JobError(f"a value of type {type(other).__name__} is not a Dataset: {remedy}")

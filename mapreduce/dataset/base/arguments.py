@@ -11,7 +11,11 @@ from mapreduce.api.option_values import as_count
 from mapreduce.data.formats.by_ending import ENDINGS, format_of
 from mapreduce.data.formats.options import Spelling
 from mapreduce.data.formats.separators import delimiter_name
+from mapreduce.engine.plan.options import suggestion
 from mapreduce.errors import JobError
+
+_OF_OPERATION = ("per_task", "retries", "on_error", "cpus", "memory", "gpus", "concurrency")
+_OF_READ = ("format", "types", "infer_types", "nulls", "on_error", "columns", "partitions")
 
 
 def checked_needs(needs: dict[str, Any], *also: str) -> dict[str, Any]:
@@ -25,10 +29,10 @@ def checked_needs(needs: dict[str, Any], *also: str) -> dict[str, Any]:
             "bind its arguments with functools.partial instead of a lambda"
         )
     if unknown := sorted(needs.keys() - {"cpus", "memory", "gpus", *also}):
+        meant = suggestion(unknown[0], set(_OF_OPERATION) - {unknown[0]})
         raise JobError(
-            f"this operation has no argument `{unknown[0]}`: to pass an argument to your function, "
-            "bind it with functools.partial; the resource options are `cpus`, `memory`, `gpus` "
-            "and, for an async function, `concurrency`"
+            f"this operation has no argument `{unknown[0]}`{meant}: to pass an argument to your "
+            "function, bind it with functools.partial"
         )
     return {name: value for name, value in needs.items() if value}
 
@@ -50,7 +54,7 @@ def check_read_options(
     if not unknown:
         return
     options = {}
-    if delimiter := unknown.get("sep", unknown.get("delimiter")):
+    if delimiter := unknown.get("sep") or unknown.get("delimiter") or unknown.get("separator"):
         options["delimiter"] = delimiter_name(str(delimiter))
     if encoding := unknown.get("encoding"):
         options["encoding"] = str(encoding)
@@ -59,10 +63,11 @@ def check_read_options(
         remedy = f'such options are part of the format, as in format="{advised}"'
     else:
         remedy = (
-            "it takes format, types, infer_types, nulls, on_error, columns and partitions; "
-            "docs/reference/formats.md lists the options of format="
+            f"it takes {', '.join(_OF_READ)}; docs/reference/formats.md lists the options of "
+            "format="
         )
-    raise TypeError(f"read has no argument {' or '.join(unknown)}: {remedy}")
+    names = " or ".join(name + suggestion(name, _OF_READ) for name in unknown)
+    raise TypeError(f"read has no argument {names}: {remedy}")
 
 
 def _format_with(options: Mapping[str, str], path: str, input_format: str | None) -> Spelling:

@@ -25,7 +25,7 @@ from mapreduce.data.outputs.parts import portion_id
 from mapreduce.dataset.base.fields import Field
 from mapreduce.engine.usercode.awaiting import is_async
 from mapreduce.engine.usercode.stop_iteration import guarded
-from mapreduce.errors import JobError, place_of, raised_by
+from mapreduce.errors import JobError, is_placed, place_of, raised_by
 
 Items = Iterator[Any]
 Function = Callable[[Any], Any]
@@ -239,7 +239,22 @@ def fail(
     """Re-raise a user function's error, with a note that names the function and its argument."""
     is_file = context.input and not context.input.startswith((ITEMS, RANGE))
     source = f" from {context.input!r}" if is_file and not portion_id(context.input) else ""
-    raise raised_by(function, error, f", at the {noun} {shown_as_read(item, context)}{source}")
+    remedy = "" if is_placed(error) else _remedy_for_pandas_code(error, item, noun)
+    error = raised_by(function, error, f", at the {noun} {shown_as_read(item, context)}{source}")
+    if remedy:
+        error.add_note(remedy)
+    raise error
+
+
+def _remedy_for_pandas_code(error: Exception, item: Any, noun: str) -> str:
+    """Return advice if a function has taken a row for a Series, or a list for a DataFrame."""
+    name = error.name if isinstance(error, AttributeError) and error.obj is item else None
+    if type(item) is dict and name is not None and name in item:
+        return f"a row is a dict, so write row[{name!r}]"
+    is_indexed_by_name = type(error) is TypeError and str(error).endswith("or slices, not str")
+    if noun == "batch" and type(item) is list and (name or is_indexed_by_name):
+        return 'a batch is a list by default; for a DataFrame, pass format="pandas"'
+    return ""
 
 
 def shown_as_read(item: Any, context: Context) -> str:
@@ -252,7 +267,8 @@ def shown_as_read(item: Any, context: Context) -> str:
 
 
 def not_a_pair(method: str, item: Any) -> JobError:
+    for_rows = ', or join rows by a field, as in join(other, on="id")' if "join" in method else ""
     return JobError(
         f"{method} needs pairs (key, value), and got the item {shown(item)}: make pairs first, as "
-        'in map(lambda row: (row["id"], row))'
+        f'in map(lambda row: (row["id"], row)){for_rows}'
     )

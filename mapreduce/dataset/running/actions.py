@@ -74,14 +74,7 @@ def job_of(
     if options.pop("rejects", False):
         options["outputs"] = {**(options.get("outputs") or {}), REJECTED: "jsonlines:keys=no"}
     if wrong := sorted(options.keys() - _OF_JOB):
-        meant = suggestion(
-            wrong[0], {*_OF_JOB, *_OF_RUN, *_OF_WRITE, "format", "times"} - {wrong[0]}
-        )
-        raise JobError(
-            f"an action has no option {wrong[0]}{meant}: reducers, cpus and the like belong to an "
-            f"operation, and format to write; its options are {', '.join(sorted(_OF_JOB))}, "
-            f"times, {', '.join(_OF_RUN)}"
-        )
+        raise _no_option(wrong[0])
     partition_by = _names_in(options.get("partition_by") or ())
     if partition_by:
         options["partition_by"] = partition_by
@@ -152,6 +145,17 @@ def job_of(
 
         job.untyped = results.Untyped(last, options["input_format"], with_types)
     return job
+
+
+def _no_option(name: str) -> JobError:
+    meant = suggestion(name, {*_OF_JOB, *_OF_RUN, *_OF_WRITE, "format", "times"} - {name})
+    if name in _OF_STEP:
+        remedy = "reducers, cpus and the like belong to an operation"
+    elif name == "format":
+        remedy = "it belongs to read and write"
+    else:
+        remedy = "help(Dataset.collect) and help(Dataset.write) list the options"
+    return JobError(f"an action has no option {name}{meant}: {remedy}")
 
 
 def _names_in(partition_by: str | Iterable[str]) -> list[str]:
