@@ -189,6 +189,7 @@ fuzz-core: $(DEVELOPERS)  ## Fuzz the compiled core under AddressSanitizer (need
 		'$(abspath $(BIN))/python' $(FUZZ) --strict-skips --capture=sys tests/fuzz/test_core.py \
 		tests/mapreduce/engine/shuffle/pairs/test_core.py tests/mapreduce/data/test_row_loops.py \
 		tests/mapreduce/engine/shuffle/test_combining.py tests/mapreduce/data/test_once.py \
+		tests/mapreduce/values/test_snapshots.py \
 		-m '$(if $(SHORT),hypothesis and not long,not no_sanitizers)'
 
 soak: $(CORE)  ## Check that a cluster's memory, files and logs stay bounded under load and faults (MINUTES=60 SEED=n)

@@ -1,4 +1,4 @@
-"""Compiles the core of the shuffle, and the loops over rows. All else is in pyproject.toml.
+"""Compiles the core of the shuffle, and other hot loops. All else is in pyproject.toml.
 
 Without a C compiler the build warns and goes on: the package then runs them in plain Python.
 """
@@ -15,7 +15,7 @@ if Path("dynamo/cli").is_file():
         "of links. Clone it again with `git clone -c core.symlinks=true`; on Windows, within WSL."
     )
 
-source_checksum = runpy.run_path("mapreduce/data/extensions.py")["source_checksum"]
+source_checksum = runpy.run_path("mapreduce/extensions.py")["source_checksum"]
 
 
 def extension(source: str) -> Extension:
@@ -35,5 +35,6 @@ setup(
     ext_modules=[
         extension("mapreduce/engine/shuffle/pairs/core/_core.pyx"),
         extension("mapreduce/data/_row_loops.pyx"),
+        extension("mapreduce/values/_snapshots.pyx"),
     ]
 )

@@ -17,12 +17,15 @@ import sitecustomize as probes
 
 import mapreduce
 from dynamo import files
-from mapreduce import Cluster, Dataset, Job, Mapper, Reducer
+from mapreduce import Cluster, Dataset, Job, Mapper, Reducer, extensions
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
-from mapreduce.data import extensions
 
-EXTENSIONS = ("mapreduce.engine.shuffle.pairs.core._core", "mapreduce.data._row_loops")
+EXTENSIONS = (
+    "mapreduce.engine.shuffle.pairs.core._core",
+    "mapreduce.data._row_loops",
+    "mapreduce.values._snapshots",
+)
 LINE = "to be or not to be"
 ROUNDS = 5
 QUIET_S = 1.5

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 from operator import itemgetter
 from typing import Any
 
-from mapreduce.data import extensions
+from mapreduce import extensions
 from mapreduce.values.snapshots import IMMUTABLE, are_plain, snapshot
 
 _IS_COMPILED = not extensions.why_missing("mapreduce.data._row_loops")

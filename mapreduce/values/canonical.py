@@ -109,6 +109,18 @@ def _of_numpy_float(number: Any) -> float | Fraction:
     return math.nan if math.isnan(nearest) else Fraction(*number.as_integer_ratio())
 
 
+@functools.lru_cache(maxsize=256)
+def is_named_tuple(kind: Any) -> bool:
+    """Return True for a named tuple class whose objects have no state but their items.
+
+    The class must also compare, hash and iterate as `tuple` does.
+    """
+    if not issubclass(kind, tuple) or not hasattr(kind, "_make") or kind.__dictoffset__:
+        return False
+    methods = "__eq__", "__lt__", "__hash__", "__iter__", "__len__", "__getitem__"
+    return all(getattr(kind, name) is getattr(tuple, name) for name in methods)
+
+
 def compares_fields(kind: type) -> bool:
     """Return True for a dataclass with the `__eq__` that `dataclass` generates."""
     params = vars(kind).get("__dataclass_params__")

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from mapreduce.engine.shuffle import codes
 from mapreduce.engine.shuffle.blocks import CorruptBlock
 from mapreduce.engine.shuffle.ordering import PLAIN, Ordering
 from tests.mapreduce.engine.shuffle.paths import compiled_core
@@ -16,8 +17,13 @@ from tests.mapreduce.engine.shuffle.strategies import LARGE, RANKED, VALUES, fir
 
 _core = compiled_core()
 
-CODES = st.sampled_from(b"N\x88\x89KJ\x8aG\x8cXCB(tQ\0\1\2\x08\xff")
-NOISE = st.one_of(st.binary(max_size=12), st.lists(CODES, max_size=30).map(bytes))
+CODES = st.sampled_from(b"N\x88\x89KJ\x8aG\x8cXCB(tQc\0\1\2\x08\xff")
+TAILS = st.sampled_from([codes.NAIVE_TAIL, codes.UTC_TAIL, b""])
+TIME_CODES = st.one_of(
+    st.tuples(st.just(head), st.binary(min_size=size - 1, max_size=size), TAILS).map(b"".join)
+    for head, size in [(codes.DATE_HEAD, 4), (codes.DATETIME_HEAD, 10)]
+)
+NOISE = st.one_of(st.binary(max_size=12), st.lists(CODES, max_size=30).map(bytes), TIME_CODES)
 EDITS = st.lists(st.tuples(st.integers(0, 3), st.integers(0, 999), st.integers(0, 4), NOISE))
 
 
@@ -35,7 +41,15 @@ def test_random_bytes_are_decoded_or_raise_corrupt_block(data, count):
         assert len(_core.decoded(data, count)) == count
 
 
-@pytest.mark.parametrize("data", [b"(" * 1_000_000, b"X\xff\xff\xff\xff", b"\x8c\1\xff", b"NN"])
+@pytest.mark.parametrize(
+    "data",
+    [
+        *(b"(" * 1_000_000, b"X\xff\xff\xff\xff", b"\x8c\1\xff", b"NN", codes.DATE_HEAD[:9]),
+        codes.DATE_HEAD + b"\7\xd0\2\x1e" + codes.NAIVE_TAIL,  # 30 February
+        codes.DATE_HEAD + b"\7\xd0\2\1" + codes.UTC_TAIL,
+    ],
+    ids=len,
+)
 def test_too_deep_too_long_or_invalid_values_raise_corrupt_block(data):
     with pytest.raises(CorruptBlock):
         _core.decoded(data, 1)

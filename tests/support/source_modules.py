@@ -8,7 +8,10 @@ def named(package: str, names: str) -> tuple[str, ...]:
 
 
 ENGINE = (
-    *named("mapreduce", "moved_names terminal durations errors values columns api data engine"),
+    *named(
+        "mapreduce",
+        "moved_names terminal durations errors extensions values columns api data engine",
+    ),
     *named("mapreduce.engine", "shuffle scheduling plan runs processes usercode tasks"),
 )
 

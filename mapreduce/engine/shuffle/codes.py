@@ -10,7 +10,14 @@ import itertools
 import pickle
 import struct
 from collections.abc import Iterator
+from datetime import UTC, date, datetime
 from typing import Any
+
+DATE_HEAD = pickle.GLOBAL + b"datetime\ndate\n" + pickle.SHORT_BINBYTES + b"\4"
+DATETIME_HEAD = pickle.GLOBAL + b"datetime\ndatetime\n" + pickle.SHORT_BINBYTES + b"\12"
+NAIVE_TAIL = pickle.TUPLE1 + pickle.REDUCE
+UTC_TAIL = pickle.GLOBAL + b"datetime\nUTC\n" + pickle.TUPLE2 + pickle.REDUCE
+"""The code of a date or datetime is a head, the state from its pickle, and a tail."""
 
 _MAX_DEPTH = 32
 """The maximum nesting depth that `plain_code` encodes. Deeper tuples are pickled."""
@@ -28,7 +35,9 @@ _long_size = struct.Struct("<cI").pack
 
 
 def plain_code(value: Any, depth: int = 0) -> bytes:
-    """Encode None, a number, a string, bytes or a tuple of these. Return b"" for others.
+    """Encode None, a number, a string, bytes, a date, a datetime or a tuple of these.
+
+    Returns b"" for other values, and for a datetime in a zone other than UTC.
 
     >>> plain_code((7, "to")), plain_code((7, ["to"]))
     (b'(K\\x07\\x8c\\x02tot', b'')
@@ -51,6 +60,10 @@ def plain_code(value: Any, depth: int = 0) -> bytes:
         return _of_tuple(value, depth + 1) if depth < _MAX_DEPTH else b""
     if kind is bytes:
         return _of_bytes(value)
+    if kind is date:
+        return DATE_HEAD + _state_of(value) + NAIVE_TAIL
+    if kind is datetime and (value.tzinfo is None or value.tzinfo is UTC):
+        return DATETIME_HEAD + _state_of(value) + (NAIVE_TAIL if value.tzinfo is None else UTC_TAIL)
     return _CONSTANTS[value] if value is None or kind is bool else b""
 
 
@@ -118,6 +131,11 @@ def _of_tuple(value: tuple[Any, ...], depth: int) -> bytes:
         codes.append(code)
     codes.append(pickle.TUPLE)
     return b"".join(codes)
+
+
+def _state_of(moment: Any) -> bytes:
+    state: bytes = moment.__reduce_ex__(5)[1][0]
+    return state
 
 
 def _of_bytes(data: bytes) -> bytes:

@@ -103,3 +103,27 @@ class Mean:
     @property
     def size(self) -> int:
         return self._total // max(self._count, 1)
+
+
+class FoldedSizes(Mean):
+    """The mean size of a fold's results other than numbers, estimated from a sample.
+
+    Both map buffers for folds use this class, so that they fill up at the same pair.
+    """
+
+    FIRST_INTERVAL = 2
+    """The second result is the first to be measured.
+
+    The compiled core may notice the first result only after it has read further pairs.
+    """
+    _MAX_INTERVAL = 4096
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._interval = 1
+
+    def measure(self, result: Any, limit_bytes: int) -> int:
+        """Measure a result, and return the number of results until the next measurement."""
+        affordable = limit_bytes // (8 * self.add(result))
+        self._interval = max(1, min(2 * self._interval, self._MAX_INTERVAL, affordable))
+        return self._interval

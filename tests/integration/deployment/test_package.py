@@ -90,7 +90,7 @@ def test_wheel_and_sdist_contain_code_and_manual_as_regular_files(packages: Path
         assert {"dynamo/cli/mapreduce.py", "mapreduce/py.typed"} <= names
         assert {f"mapreduce/manual/{name}" for name in manual} <= names
         assert not [name for name in names if "__pycache__" in name or "_website" in name]
-    assert len([name for name in in_wheel if name.endswith(".so")]) == 2
+    assert len([name for name in in_wheel if name.endswith(".so")]) == 3
     assert not [name for name in in_sdist if name.endswith(".so")]
     folders = {name.partition("/")[0] for name in in_wheel}
     assert {name for name in folders if ".dist-info" not in name} == {"dynamo", "mapreduce"}

@@ -1,6 +1,7 @@
 """The plain Python map buffer for combiners that receive all values of a key at once."""
 
 from collections.abc import Iterable, Iterator
+from datetime import date, datetime
 from typing import TYPE_CHECKING, Any
 
 from mapreduce.api import Pair
@@ -16,7 +17,7 @@ from mapreduce.engine.shuffle.pairs.packing import CodedEntry
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.pieces import Group
 from mapreduce.errors import is_pair
-from mapreduce.values.canonical import CANONICAL
+from mapreduce.values.canonical import CANONICAL, is_named_tuple
 from mapreduce.values.snapshots import snapshot
 
 if TYPE_CHECKING:
@@ -54,9 +55,9 @@ class ChunkBuffer(ObjectBuffer):
                 self._first = FirstValue(core.first)
             for chunk in chunks:
                 link = self._chunks.add(link, *chunk)
-            self._groups[key] = link
-            self.held_bytes += self._footprint.add(key)
-        self.held_bytes += self._chunks.size
+            self._groups[self._register(key)] = link
+            self._footprint.add(key)
+        self.held_bytes = core.held_bytes
 
     def _take(self, pairs: Iterable[Pair], limit_bytes: int) -> None:
         links = self._groups
@@ -144,9 +145,11 @@ class ChunkBuffer(ObjectBuffer):
 def _decoded_key(key: Any) -> Any:
     """Return the key to pass to a combiner.
 
-    Strings, bytes and tuples are encoded and decoded again, as in the compiled core.
+    The types that the compiled core supports are encoded and decoded again, as they are there.
     """
-    if type(key) is str:  # a faster equivalent of the general case below
+    kind: Any = type(key)
+    if kind is str:  # a faster equivalent of the general case below
         return key.encode("utf-8", "surrogatepass").decode("utf-8", "surrogatepass")
-    code = code_of(key) if type(key) in (tuple, bytes) else b""
+    is_encoded = kind in (tuple, bytes, date, datetime) or is_named_tuple(kind)
+    code = code_of(key) if is_encoded else b""
     return decoded(code)[0] if code else key

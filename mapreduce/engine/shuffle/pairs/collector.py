@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from typing import Any
 
 import mapreduce.engine.shuffle.pairs.core as core
+from mapreduce import extensions
 from mapreduce.api import Pair
-from mapreduce.data import extensions
 from mapreduce.engine.shuffle.columns import Repeated
 from mapreduce.engine.shuffle.combining import Combine, CombineAll, Combiner, Fold, combined
 from mapreduce.engine.shuffle.lines.text import LinePairs
@@ -57,6 +57,7 @@ class PairCollector:
         self.memory_bytes = min(self.memory_bytes, core.MAX_HELD_BYTES)
         self._fold = self.combine if isinstance(self.combine, Fold) else None
         self._on_bytes = core.IS_COMPILED
+        self._folds_objects = False
         self._continues_run = False
 
     def collect(self, pairs: Iterable[Pair]) -> None:
@@ -66,7 +67,7 @@ class PairCollector:
             held: Any = self._held
             rest = held.gather(rest, self.memory_bytes)
             if self._on_bytes and held.has_refused:
-                self._hand_over(held)
+                self._generalize(held)
             elif rest is not None and held.is_distinct:
                 self._write_run()
                 self._continues_run = True  # append to the same pieces, to avoid many tiny ones
@@ -90,27 +91,30 @@ class PairCollector:
         if self._on_bytes:
             from mapreduce.engine.shuffle.pairs.byte_buffer import ByteBuffer  # it needs the core
 
-            return ByteBuffer(self.ordering, partitioning, self._fold, has_combiner=has_combiner)
+            held = ByteBuffer(self.ordering, partitioning, self._fold, has_combiner=has_combiner)
+            if self._folds_objects:
+                held.fold_objects()
+            return held
         if self._fold is not None:
             return FoldingBuffer(self.ordering, partitioning, self._fold)
         return (ChunkBuffer if has_combiner else ListBuffer)(self.ordering, partitioning)
+
+    def _generalize(self, on_bytes: Any) -> None:
+        """Continue in a slower way, after the compiled buffer has refused a pair."""
+        if self._fold is None or self._folds_objects or extensions.is_profiled():
+            self._hand_over(on_bytes)
+        else:
+            self._folds_objects = True
+            on_bytes.fold_objects()
 
     def _hand_over(self, on_bytes: Any) -> None:
         """Move the pairs from the compiled buffer to a plain Python buffer, and continue there."""
         self._on_bytes = False
         del self._held
-        if isinstance(self._held, ChunkBuffer):
+        if isinstance(self._held, ChunkBuffer | FoldingBuffer):
             self._held.take_over(on_bytes)
         else:
-            self._count(on_bytes.records)
-            self.collect(self._take_back(on_bytes.pairs()))
-
-    def _take_back(self, pairs: Iterator[Pair]) -> Iterator[Pair]:
-        """Yield the pairs, then subtract them from the counters so they aren't counted twice."""
-        count = 0
-        for count, pair in enumerate(pairs, 1):  # noqa: B007
-            yield pair
-        self._count(-count)
+            self.collect(on_bytes.pairs())
 
     def _count(self, records: int) -> None:
         self.counters["map_output_records"] += records

@@ -1,7 +1,7 @@
 """The plain Python map buffer for a combiner that is a function of two values."""
 
 from collections.abc import Iterable, Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from mapreduce.api import Pair
 from mapreduce.engine.shuffle.blocks import unpicklable
@@ -10,14 +10,17 @@ from mapreduce.engine.shuffle.combining import Fold, fold_failed
 from mapreduce.engine.shuffle.ordering import Ordering
 from mapreduce.engine.shuffle.pairs.buffer import CombineKey
 from mapreduce.engine.shuffle.pairs.footprint import EMPTY_BYTES, NUMBER_BYTES, KeyFootprint
-from mapreduce.engine.shuffle.pairs.object_buffer import BATCH_PAIRS, NOTHING, ObjectBuffer, refusal
+from mapreduce.engine.shuffle.pairs.object_buffer import NOTHING, ObjectBuffer, refusal
 from mapreduce.engine.shuffle.pairs.packing import CodedEntry
 from mapreduce.engine.shuffle.partitioning import Partitioning
-from mapreduce.engine.shuffle.sizes import Mean
+from mapreduce.engine.shuffle.sizes import FoldedSizes
 from mapreduce.errors import is_pair
 from mapreduce.values.aggregates import PLAIN_NUMBERS
 from mapreduce.values.canonical import CANONICAL
 from mapreduce.values.snapshots import IMMUTABLE, snapshot
+
+if TYPE_CHECKING:
+    from mapreduce.engine.shuffle.pairs.core._core import Buffer
 
 
 class FoldingBuffer(ObjectBuffer):
@@ -33,12 +36,23 @@ class FoldingBuffer(ObjectBuffer):
         self._fold = fold
         self._footprint = KeyFootprint(ordering)
         self.held_bytes = self._keys_bytes = EMPTY_BYTES
-        self._sizes = Mean()
-        # The compiled core switches to this buffer after the first value that needs
-        # measuring. Measuring starts with the second, so estimates are the same with and
-        # without the core.
-        self._interval = 1
-        self._until_measured = 2
+        self._sizes = FoldedSizes()
+        self._until_measured = FoldedSizes.FIRST_INTERVAL
+
+    def take_over(self, core: "Buffer") -> None:
+        """Move the content of a compiled buffer into this empty buffer.
+
+        This buffer then fills up at the same pair as if it had been used from the start.
+        """
+        self.records = core.records
+        self._sizes = core.sizes
+        self._until_measured = core.until_measured
+        for index in range(len(core)):
+            key = core.key(index)
+            [self._groups[self._register(key)]] = core.values(index)
+            self._footprint.add(key)
+        self.held_bytes = core.held_bytes
+        self._keys_bytes = self.held_bytes - len(core) * self._sizes.size
 
     def _take(self, pairs: Iterable[Pair], limit_bytes: int) -> None:
         values = self._groups
@@ -83,9 +97,7 @@ class FoldingBuffer(ObjectBuffer):
         if new_key is not NOTHING:
             self._keys_bytes += self._footprint.add(new_key) + NUMBER_BYTES
         if not self._until_measured:
-            max_interval = limit_bytes // (8 * self._sizes.add(folded))
-            self._interval = max(1, min(2 * self._interval, BATCH_PAIRS, max_interval))
-            self._until_measured = self._interval
+            self._until_measured = self._sizes.measure(folded, limit_bytes)
         self.held_bytes = self._keys_bytes + len(self._groups) * self._sizes.size
 
     def combine(self, function: CombineKey, least: int) -> tuple[int, int]:

@@ -7,11 +7,13 @@ compares the two implementations.
 """
 
 import contextlib
+from datetime import date, datetime
 from typing import Any
 
 from mapreduce.engine.shuffle.codes import code_of
 from mapreduce.engine.shuffle.ordering import Ordering, call_for
 from mapreduce.engine.shuffle.sizes import deep_size
+from mapreduce.values.canonical import is_named_tuple
 from mapreduce.values.portable_hash import written
 
 UNIT = 8
@@ -72,11 +74,11 @@ def _bytes_of(key: Any) -> int:
 
 
 def _rank_bytes(key: Any) -> int:
-    kind = type(key)
+    kind: Any = type(key)
     if kind is str or kind is bytes:
         data: bytes = key.encode("utf-8", "surrogatepass") if kind is str else key
         return 2 + len(data) + data.count(0) + data.count(1)
-    if kind is tuple:
+    if kind is tuple or (isinstance(key, tuple) and is_named_tuple(kind)):
         return 2 + sum(map(_rank_bytes, key))
     if kind is int and key.bit_length() <= 1000:
         rest: int = key - int(float(key))
@@ -85,4 +87,6 @@ def _rank_bytes(key: Any) -> int:
         return 10
     if key is None:
         return 1
+    if kind is date or kind is datetime:
+        return 5 if kind is date else 9
     raise TypeError

@@ -7,7 +7,8 @@ from types import FunctionType, SimpleNamespace
 
 import pytest
 
-from mapreduce.data import extensions, row_loops
+from mapreduce import extensions
+from mapreduce.data import row_loops
 from mapreduce.engine.shuffle.pairs import core
 
 

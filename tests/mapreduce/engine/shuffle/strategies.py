@@ -3,8 +3,10 @@
 import enum
 import math
 from collections import namedtuple
-from datetime import date
+from dataclasses import dataclass
+from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
 from decimal import Decimal
+from zoneinfo import ZoneInfo
 
 from hypothesis import strategies as st
 
@@ -17,6 +19,33 @@ class Text(str):
         return f"Text({str(self)!r})"
 
 
+class Day(date):
+    """A subclass, which only the Python shuffle supports as a key."""
+
+
+class Moment(datetime):
+    """A subclass, which only the Python shuffle supports as a key."""
+
+
+class NotedPoint(Point):
+    """A named tuple whose objects can have attributes."""
+
+
+class NoZone(tzinfo):
+    """A zone without an offset, whose datetimes are naive."""
+
+    def utcoffset(self, moment):
+        return None
+
+    def __repr__(self):
+        return "NoZone()"
+
+
+@dataclass
+class Box:
+    content: object
+
+
 class Level(enum.IntEnum):
     ONE = 1
 
@@ -26,7 +55,10 @@ def nested(depth):
 
 
 def in_tuples(leaves):
-    return st.recursive(leaves, lambda parts: st.lists(parts, max_size=3).map(tuple), max_leaves=5)
+    def tuples(parts):
+        return st.lists(parts, max_size=3).map(tuple) | st.builds(Point, parts, parts)
+
+    return st.recursive(leaves, tuples, max_leaves=5)
 
 
 EDGES = [
@@ -44,13 +76,32 @@ NUMBERS = st.one_of(
 )
 TEXTS = st.text(st.sampled_from("\0\1\2ab\x7fé\ud7ff\ud800\udfff\uffff\U00010000"), max_size=3)
 BYTES = st.lists(st.sampled_from(b"\0\1\2a\xff"), max_size=3).map(bytes)
-RANKED = in_tuples(st.one_of(st.none(), NUMBERS, TEXTS, BYTES, st.just("long" * 80)))
+ROME = ZoneInfo("Europe/Rome")
+ZONES = [
+    *(None, UTC, ROME, NoZone(), timezone(timedelta(hours=1)), timezone(timedelta(hours=2), "B")),
+    *(timezone(sign * timedelta(hours=24, microseconds=-1)) for sign in (1, -1)),
+]
+CLOCKS = [
+    *(datetime.min, datetime.max, datetime(2000, 2, 29), datetime(1900, 3, 1)),
+    *(datetime(2024, 10, 27, hour, 30) for hour in range(4)),  # Rome repeats the hour from 2:00
+    datetime(2024, 3, 31, 2, 30),  # Rome skips this hour
+]
+DATETIMES = st.builds(
+    lambda clock, zone, fold: clock.replace(tzinfo=zone, fold=fold),
+    st.sampled_from(CLOCKS) | st.datetimes(),
+    st.sampled_from(ZONES),
+    st.integers(0, 1),
+)
+TIMES = st.one_of(DATETIMES, DATETIMES.map(datetime.date))
+RANKED = in_tuples(st.one_of(st.none(), NUMBERS, TEXTS, BYTES, TIMES, st.just("long" * 80)))
 OTHERS = st.sampled_from(
-    [Text("a"), Level.ONE, Point(1, "a"), Decimal(1), date(2020, 1, 2), 2**1100, nested(40)]
+    [
+        *(Text("a"), Level.ONE, NotedPoint(1, "a"), Decimal(1), 2**1100, nested(40)),
+        *(Day(2000, 2, 29), Moment(2000, 2, 29), Moment(2024, 10, 27, 2, 30, tzinfo=ROME, fold=1)),
+    ]
 )
-VALUES = in_tuples(
-    st.one_of(RANKED, OTHERS, st.just(math.nan), st.lists(st.integers(), max_size=2))
-)
+MUTABLE = st.lists(st.integers(), max_size=2) | st.builds(Box, st.builds(dict, a=TEXTS))
+VALUES = in_tuples(st.one_of(RANKED, OTHERS, st.just(math.nan), MUTABLE))
 
 
 def first_part(key):

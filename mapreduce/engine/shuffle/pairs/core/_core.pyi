@@ -7,6 +7,7 @@ from mapreduce.api import Pair
 from mapreduce.engine.shuffle.blocks import PackedColumns
 from mapreduce.engine.shuffle.combining import Combine, KeyValues
 from mapreduce.engine.shuffle.ordering import Ordering
+from mapreduce.engine.shuffle.sizes import FoldedSizes
 
 source_checksum: int
 
@@ -19,7 +20,8 @@ class Buffer:
         ordering: How the keys are sorted and grouped.
         partitions: If above 1, the buffer computes the default partition of each key, or of
             its group if there is a `group_key`.
-        fold: Combines two values. The buffer then accepts only numbers, and keeps one per key.
+        fold: Combines two values. The buffer then keeps one value per key, and accepts only
+            numbers until `fold_objects` is called.
         is_sum: Whether `fold` is addition, which the buffer does without calling `fold`.
         is_exact: Stop `gather` at the pair that exceeds the limit, instead of shortly after.
     """
@@ -33,7 +35,10 @@ class Buffer:
     first: Any
     """The repeated value, if any value was counted instead of stored."""
     has_refused: bool
-    """Whether a pair needed the pure Python buffer. If so, the caller must add no more pairs."""
+    """Whether the buffer does not support a pair. If so, the caller must add no more pairs."""
+    sizes: FoldedSizes
+    until_measured: int
+    """The number of folded objects until `sizes` measures the next."""
 
     def __init__(
         self,
@@ -51,6 +56,12 @@ class Buffer:
 
         Returns:
             The remaining pairs if the call stopped for either reason, and otherwise None.
+        """
+
+    def fold_objects(self) -> None:
+        """Make a buffer with a `fold` accept values of any type, and reset `has_refused`.
+
+        Pairs are then added one at a time, which is slower if there are many keys.
         """
 
     def load(self, block: PackedColumns) -> None:

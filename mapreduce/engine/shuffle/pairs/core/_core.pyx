@@ -8,14 +8,21 @@ compile the core with `make core`. `make fuzz-core` tests it under AddressSaniti
 
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from cpython.datetime cimport (
+    date, date_day, date_month, date_new, date_year, datetime, datetime_fold, datetime_hour,
+    datetime_microsecond, datetime_minute, datetime_new, datetime_second, datetime_tzinfo,
+    import_datetime, timedelta_days, timedelta_microseconds, timedelta_seconds,
+)
 from cpython.exc cimport PyErr_CheckSignals
 from cpython.long cimport PyLong_AsLongLongAndOverflow
 from cpython.mem cimport PyMem_RawFree, PyMem_RawRealloc
 from cpython.unicode cimport PyUnicode_AsUTF8AndSize, PyUnicode_DecodeUTF8
 from libc.math cimport fabs, isnan
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
+from libc.stdio cimport snprintf
 from libc.string cimport memcmp, memcpy, memset
 
+from datetime import UTC
 from functools import partial
 from itertools import chain, repeat, starmap
 from pickle import dumps, loads
@@ -23,11 +30,14 @@ from pickle import dumps, loads
 from mapreduce.data.once import Once
 from mapreduce.engine.shuffle.ordering import PLAIN as PLAIN_ORDER
 from mapreduce.engine.shuffle.ordering import call_for
-from mapreduce.values.portable_hash import written
 from mapreduce.engine.shuffle.blocks import CorruptBlock, unpicklable
-from mapreduce.engine.shuffle.codes import copies, singleton_of
+from mapreduce.engine.shuffle.codes import DATE_HEAD, DATETIME_HEAD, NAIVE_TAIL, UTC_TAIL
+from mapreduce.engine.shuffle.codes import code_of, copies, singleton_of
 from mapreduce.engine.shuffle.combining import failed, fold_failed, value_of
+from mapreduce.engine.shuffle.sizes import FoldedSizes
 from mapreduce.errors import BadPair, is_pair
+from mapreduce.values.canonical import is_named_tuple
+from mapreduce.values.portable_hash import written
 from mapreduce.values.snapshots import IMMUTABLE, snapshot
 
 cdef extern from *:
@@ -35,8 +45,10 @@ cdef extern from *:
     void prefetch "__builtin_prefetch"(const void* address) noexcept
 
 source_checksum = SOURCE_CHECKSUM
+import_datetime()
 
 include "memory.pxi"
+include "times.pxi"
 include "values.pxi"
 include "ranks.pxi"
 include "sorting.pxi"

@@ -22,6 +22,10 @@ cdef class Buffer:
     cdef object fold
     cdef bint is_sum, is_exact
     cdef list folded  # with a `fold`, the value of each key; `Key.repeats` is its index plus 1
+    cdef bint folds_objects
+    cdef readonly object sizes
+    cdef readonly uint64_t until_measured
+    cdef uint64_t object_bytes  # a copy of `sizes.size`
 
     def __cinit__(self):
         self.table = KeyTable(PLAIN_ORDER, 1)
@@ -44,7 +48,9 @@ cdef class Buffer:
         self.chunks = no_chunks()
         self.folded = []
         self.first = self.last = self.singleton = NOTHING
-        self.records = 0
+        self.sizes = FoldedSizes()
+        self.until_measured = FoldedSizes.FIRST_INTERVAL
+        self.records = self.object_bytes = 0
         self.is_uniform = self.fold is None
 
     def __len__(self):
@@ -56,11 +62,14 @@ cdef class Buffer:
 
     @cython.final
     cdef inline uint64_t size(self) except? 0:
-        return self.table.held_bytes() + self.chunks.size + NUMBER_BYTES * len(self.folded)
+        cdef uint64_t folded_bytes = (NUMBER_BYTES + self.object_bytes) * len(self.folded)
+        return self.table.held_bytes() + self.chunks.size + folded_bytes
 
     # Adding pairs --------------------------------------------------------------------------------
 
     def gather(self, pairs, uint64_t limit_bytes):
+        if self.folds_objects:
+            return self.fold_each(pairs, limit_bytes)
         cdef uint64_t taken = 0, room = self.room(limit_bytes)
         cdef bint was_uniform = self.is_uniform
         for pair in pairs:
@@ -184,11 +193,61 @@ cdef class Buffer:
             result = held + value if self.is_sum else self.fold(held, value)
         except Exception as error:
             raise fold_failed(self.fold, error, original, held, value, is_late=True)
-        # Other results have an unknown size, and `fold` may mutate them later.
         if not is_small_number(result):
             result = snapshot(result)
+            self.until_measured -= needs_measuring(result) and not self.is_sum
             self.has_refused = True
         self.folded[key.repeats - 1] = result
+        return 0
+
+    # Folding objects -----------------------------------------------------------------------------
+
+    def fold_objects(self):
+        if self.fold is None:
+            raise ValueError("the buffer has no fold")
+        self.folds_objects = True
+        self.has_refused = False
+
+    cdef fold_each(self, pairs, uint64_t limit_bytes):
+        """Fold each pair before reading the next, by the rules of ../folding_buffer.py.
+
+        Pairs can't wait in the queue, because the mapper may change a value, and because an error
+        of `fold` must be attributed to the current input record.
+        """
+        cdef Key* found
+        for pair in pairs:
+            if not ((type(pair) is tuple and len(<tuple>pair) == 2) or is_pair(pair)):
+                return self.refuse(pair, pairs)
+            key, value = pair
+            found = self.queue.find_at_once(self.table, key)
+            if found == NULL:
+                return self.refuse(pair, pairs)
+            if not found.repeats:
+                self.folded.append(NOTHING)
+                found.repeats = len(self.folded)
+            self.records += 1
+            self.fold_object(found.repeats - 1, key, value, limit_bytes)
+            if self.size() > limit_bytes:
+                return pairs
+            if self.records % PAUSE_ITEMS == 0:
+                pause()
+        return None
+
+    cdef int fold_object(self, size_t index, key, value, uint64_t limit_bytes) except -1:
+        held = self.folded[index]
+        try:
+            if self.is_sum and is_number(held) and is_number(value):
+                self.folded[index] = held + value
+                return 0
+            value = snapshot(value)
+            result = value if held is NOTHING else self.fold(held, value)
+        except Exception as error:
+            raise fold_failed(self.fold, error, key, held, value)
+        self.folded[index] = result if result is held or result is value else snapshot(result)
+        self.until_measured -= needs_measuring(result)
+        if not self.until_measured:
+            self.until_measured = self.sizes.measure(result, limit_bytes)
+            self.object_bytes = self.sizes.size
         return 0
 
     # Keys and values as objects ------------------------------------------------------------------
@@ -328,7 +387,7 @@ cdef class Buffer:
             is_first = True
             while repeats or chunk:
                 if self.fold is not None:
-                    encode(scratch, self.folded[repeats - 1])
+                    self.encode_folded(scratch, index, self.folded[repeats - 1])
                     entry.values = scratch.span()
                     entry.count = 1
                     repeats = 0
@@ -350,6 +409,15 @@ cdef class Buffer:
         if writer.records:
             yield writer.finish()
 
+    cdef int encode_folded(self, Bytes out, size_t index, value) except -1:
+        if encode(out, value) != REFUSED:
+            return 0
+        code = code_of(value)  # a value over `MAX_ITEM_BYTES` may fit into a compressed block
+        if not code:
+            raise unpicklable(self.key_of(index), value)
+        out.size = 0
+        return add_bytes(out, code)
+
     cdef size_t write_repeats(self, Bytes out, uint64_t repeats) except 0:
         """Fill `out` with up to a chunk of copies of the first value, and return their number."""
         cdef size_t count = min(repeats, CHUNK_BYTES // self.encoded_first.size or 1)
@@ -365,6 +433,11 @@ cdef inline bint is_small_number(value) except -1:
     if type(value) is int:
         PyLong_AsLongLongAndOverflow(value, &overflow)
     return is_number(value) and not overflow
+
+
+cdef inline bint needs_measuring(result) except -1:
+    """Return whether a result of a fold may take more memory than `NUMBER_BYTES`."""
+    return not is_number(result) or (type(result) is int and result.bit_length() > 128)
 
 
 @cython.final

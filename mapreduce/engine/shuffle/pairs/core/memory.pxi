@@ -76,6 +76,10 @@ cdef inline Span span_of(bytes data) noexcept:
     return Span(<const uint8_t*>PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
 
 
+cdef inline int add_bytes(Bytes out, bytes data) except -1:
+    return out.add(PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
+
+
 cdef inline bytes copy_of(Span span):
     """Copy a span into a bytes object.
 
@@ -120,6 +124,16 @@ cdef inline bint skip(Span* unread, uint8_t byte) noexcept:
         return False
     unread.data += 1
     unread.size -= 1
+    return True
+
+
+cdef inline bint skip_bytes(Span* unread, bytes data) noexcept:
+    """Consume the next bytes if they equal `data`, and return whether they did."""
+    cdef Span expected = span_of(data)
+    if not are_equal(Span(unread.data, min(unread.size, expected.size)), expected):
+        return False
+    unread.data += expected.size
+    unread.size -= expected.size
     return True
 
 

@@ -47,6 +47,13 @@ cdef class Queue:
         self.size += 1
         return True
 
+    cdef inline Key* find_at_once(self, KeyTable table, key) except? NULL:
+        """Return `table.find` for a key without leaving it in the queue, which must be empty."""
+        if not self.add(table, key, Span(NULL, 0), 0):
+            return NULL
+        self.size = self.data.size = 0
+        return table.find(key, self.rank(0), self.waiting[0].hash)
+
     cdef inline bint is_full(self) noexcept:
         return self.size == QUEUE_PAIRS or self.data.size > QUEUE_BYTES
 

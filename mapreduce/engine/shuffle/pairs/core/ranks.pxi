@@ -5,7 +5,10 @@
 #             / 02 nearest rest        a number: the nearest float, and the integer remainder
 #             / 03 escaped             a string in UTF-8, which sorts by code point
 #             / 04 escaped             bytes
-#             / 05 *rank 00            a tuple
+#             / 05 *rank 00            a tuple or named tuple
+#             / 06 4bytes              a date: its `day_number`, big-endian
+#             / 07 8bytes              a naive datetime: its `microseconds_of`, big-endian
+#             / 08 8bytes              an aware datetime: the same, in UTC
 #     nearest = 8bytes                 big-endian; sign bit set if positive, else all bits inverted
 #     rest    = (80 + n) nbytes        big-endian
 #             / (80 - n) nbytes        256**n + rest, if the rest is negative
@@ -21,6 +24,9 @@ cdef enum Kind:
     TEXT_KEY
     BYTES_KEY
     TUPLE_KEY
+    DATE_KEY
+    NAIVE_KEY
+    AWARE_KEY
 
 cdef int64_t EXACT = 1LL << 53  # a float represents every integer up to this one exactly
 cdef uint64_t SIGN = 1ULL << 63
@@ -38,7 +44,7 @@ cdef bint add_rank(Bytes out, key, int depth) except -1:
         add_escaped(out, TEXT_KEY, text)
     elif type(key) is int or type(key) is bool:
         return add_int_rank(out, key)
-    elif type(key) is tuple:
+    elif is_tuple(key):
         if depth == MAX_DEPTH:
             return False
         out.add_byte(TUPLE_KEY)
@@ -53,8 +59,27 @@ cdef bint add_rank(Bytes out, key, int depth) except -1:
         out.add_byte(0x80)
     elif key is None:
         out.add_byte(NULL_KEY)
+    elif type(key) is date:
+        out.add_byte(DATE_KEY)
+        out.add_big_endian(day_number(key), 4)
+    elif type(key) is datetime:
+        return add_datetime_rank(out, key)
     else:
         return False
+    return True
+
+
+cdef inline bint is_tuple(key) except -1:
+    return type(key) is tuple or (isinstance(key, tuple) and is_named_tuple(type(key)))
+
+
+cdef bint add_datetime_rank(Bytes out, moment) except -1:
+    try:
+        offset = offset_of(moment)
+    except Exception:  # a user's zone may raise anything, which the Python shuffle then reports
+        return False
+    out.add_byte(NAIVE_KEY if offset is None else AWARE_KEY)
+    out.add_big_endian(microseconds_of(moment, offset), 8)
     return True
 
 
@@ -96,8 +121,7 @@ cdef bint add_int_rank(Bytes out, key) except -1:
     size = (rest.bit_length() + 7) // 8
     add_nearest(out, nearest)
     out.add_byte(0x80 - size if rest < 0 else 0x80 + size)
-    data = (rest + (1 << 8 * size) if rest < 0 else rest).to_bytes(size, "big")
-    out.add(PyBytes_AS_STRING(data), size)
+    add_bytes(out, (rest + (1 << 8 * size) if rest < 0 else rest).to_bytes(size, "big"))
     return True
 
 
@@ -111,7 +135,9 @@ cdef bint are_alike(one, other) except -1:
 
     If so, Python's `<` agrees with their ranks. Otherwise `<` may raise an error.
     """
-    if type(one) is not tuple or type(other) is not tuple:
+    if type(one) is datetime and type(other) is datetime:
+        return (offset_of(one) is None) == (offset_of(other) is None)
+    if not (isinstance(one, tuple) and isinstance(other, tuple)):
         return type(one) is type(other) or (is_number(one) and is_number(other))
     if len(<tuple>one) != len(<tuple>other):
         return False
@@ -137,7 +163,7 @@ cdef int add_written(Bytes out, key) except -1:
     if type(key) is str:
         owner = utf8(key, &text)
         return out.add(text.data, text.size)
-    if type(key) is tuple:
+    if isinstance(key, tuple):
         out.add_byte(b"t")
         for part in <tuple>key:
             out.extend(4)
@@ -147,12 +173,13 @@ cdef int add_written(Bytes out, key) except -1:
         return 0
     if type(key) is bytes:
         out.add_byte(b"b")
-        return out.add(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))
+        return add_bytes(out, key)
+    if type(key) is date:
+        return add_written_date(out, key)
     if type(key) is int:
         number = PyLong_AsLongLongAndOverflow(key, &overflow)
     if overflow or <uint64_t>number == SIGN:
-        data = written(key)
-        return out.add(PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
+        return add_bytes(out, written(key))
     while (-number if number < 0 else number) >> (8 * size - 1):
         size += 1
     out.add_byte(b"i")

@@ -7,6 +7,7 @@
 #           / SHORT_TEXT size1 utf8 / TEXT size4 utf8
 #           / SHORT_BYTES size1 data / BYTES size4 data
 #           / MARK *value TUPLE
+#           / GLOBAL ...                                    a date or datetime: see times.pxi
 #           / (SHORT_BYTES size1 / BYTES size4) pickle PICKLED    any other object
 
 cdef enum:
@@ -23,6 +24,7 @@ cdef enum:
     BYTES = 0x42
     MARK = 0x28
     TUPLE = 0x74
+    GLOBAL = 0x63
     PICKLED = 0x51  # pickle's "persistent id"
 
 
@@ -71,6 +73,8 @@ cdef bint add_plain(Bytes out, value, int depth) except -1:
         return add_sized(out, SHORT_BYTES, BYTES, span_of(value))
     elif value is None or type(value) is bool:
         out.add_byte(NONE if value is None else TRUE if value is True else FALSE)
+    elif type(value) is date or type(value) is datetime:
+        return add_time(out, value)
     else:
         return False
     return True
@@ -154,6 +158,9 @@ cdef object decode(Span* unread, int depth):
         return None
     if code == TRUE or code == FALSE:
         return code == TRUE
+    if code == GLOBAL:
+        unread[0] = Span(unread.data - 1, unread.size + 1)  # the heads include this opcode
+        return decode_time(unread)
     raise CorruptBlock
 
 

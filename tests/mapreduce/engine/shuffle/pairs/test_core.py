@@ -15,7 +15,7 @@ import tempfile
 import threading
 import tracemalloc
 from collections import Counter
-from datetime import date
+from datetime import date, datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
 from types import SimpleNamespace
@@ -37,14 +37,23 @@ from mapreduce.engine.shuffle.partial_aggregation import partial_aggregation
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.errors import BadPair
+from mapreduce.values.canonical import canonical
 from mapreduce.values.portable_hash import order, partition_of
 from tests.mapreduce.engine.shuffle.paths import compiled_core, using_shuffle
 from tests.mapreduce.engine.shuffle.strategies import (
+    CLOCKS,
     EDGES,
     LARGE,
     OTHERS,
     RANKED,
+    ROME,
+    TIMES,
     VALUES,
+    ZONES,
+    Box,
+    Day,
+    NotedPoint,
+    Point,
     Text,
     first_part,
 )
@@ -63,13 +72,37 @@ def test_encoded_sort_ranks_compare_like_their_keys(keys):
     for one, other in itertools.permutations(keys, 2):
         ranks = _core.rank_of(one), _core.rank_of(other)
         assert (ranks[0] < ranks[1]) == (order(one) < order(other))
-        assert ranks[0].startswith(ranks[1]) == (one == other)
+        assert ranks[0].startswith(ranks[1]) == (canonical(one) == canonical(other))
 
 
 def test_numbers_near_the_limits_of_their_types_are_ranked_and_partitioned():
     numbers = [*EDGES, *map(float, EDGES)]
     assert repr(sorted(numbers, key=_core.rank_of)) == repr(sorted(numbers))
     check_partitions(numbers)
+
+
+def test_times_in_all_zones_and_folds_are_ranked_partitioned_and_encoded():
+    moments = itertools.product(CLOCKS, ZONES, (0, 1))
+    times = [clock.replace(tzinfo=zone, fold=fold) for clock, zone, fold in moments]
+    times += [date(1899, 12, 1) + timedelta(days) for days in range(5 * 366)]
+    times += [date.min, date.max]
+    assert repr(sorted(times, key=_core.rank_of)) == repr(sorted(times, key=order))
+    assert len(set(map(_core.rank_of, times))) == len(set(map(canonical, times)))
+    check_partitions(times)
+    encoded = b"".join(map(codes.code_of, times))
+    assert repr(_core.decoded(encoded, len(times))) == repr(codes.decoded(encoded)) == repr(times)
+
+
+class Backwards(Point):
+    __slots__ = ()
+
+    def __lt__(self, other):
+        return tuple(self) > tuple(other)
+
+
+@pytest.mark.parametrize("key", [Day(2000, 1, 1), NotedPoint(1, 2), Backwards(1, 2)], ids=repr)
+def test_subclass_with_its_own_state_or_order_has_no_rank(key):
+    assert _core.rank_of(key) is _core.rank_of((1, key)) is None
 
 
 @given(st.lists(RANKED, max_size=12))
@@ -156,7 +189,7 @@ def is_text(key):
 
 
 def day_of_texts(key):
-    return date(2020, 1, 1) if isinstance(key, str) else 0
+    return Day(2020, 1, 1) if isinstance(key, str) else 0
 
 
 KEYS = st.one_of(RANKED, RANKED, RANKED, OTHERS)
@@ -176,6 +209,21 @@ def test_compiled_core_groups_pairs_like_python(paths, maps, ordering, memory):
     found, counters = shuffled(paths, maps, ordering=ordering, memory=memory)
     assert found == shuffled(["objects"], maps, ordering=ordering)[0]
     assert counters["map_output_records"] == sum(map(len, maps))
+
+
+@given(PATHS, st.lists(TIMES, min_size=1, max_size=8), st.booleans())
+def test_compiled_core_sorts_by_times_or_refuses_them_like_python(paths, times, descending):
+    """Dates, naive datetimes and aware datetimes can't be compared with each other."""
+    ordering = Ordering(lambda at: Point(0, times[at]) if at % 2 else (0, times[at]), descending)
+
+    def outcome(paths):
+        try:
+            maps = [[(at, 1) for at in range(len(times))]]
+            return shuffled(paths, maps, ordering=ordering, partition=lambda *_: 0)
+        except BadPair as error:
+            return "can't be compared" in str(error)
+
+    assert outcome(paths) == outcome(["objects"])
 
 
 @given(maps_of(KEYS, st.integers()), KEYS, st.booleans())
@@ -240,6 +288,65 @@ def test_compiled_core_and_python_combine_and_spill_at_the_same_pair(
     assert shuffled(["bytes"], maps, **options) == shuffled(["objects"], maps, **options)
 
 
+def extended(held, value):
+    """Fold values into a list, which is changed in place."""
+    held = held if type(held) is list else [held]
+    held.append(value)
+    return held
+
+
+OBJECT_FOLDS = st.sampled_from([extended, lambda *both: both, lambda _, last: last]).map(Fold)
+
+
+@given(maps_of(KEYS, VALUES | SUMMANDS), OBJECT_FOLDS, st.integers(1, 9000), ORDERINGS)
+def test_compiled_core_and_python_fold_objects_and_spill_at_the_same_pair(
+    maps, combine, limit, ordering
+):
+    before = repr(maps)
+    options = {"combine": combine, "memory": (limit, LARGE), "ordering": ordering}
+    assert shuffled(["bytes"], maps, **options) == shuffled(["objects"], maps, **options)
+    assert repr(maps) == before
+
+
+@pytest.mark.parametrize("path", ["bytes", "objects"])
+def test_fold_is_isolated_from_objects_that_the_mapper_or_the_fold_reuses(path):
+    result = Box([])
+
+    def pairs():
+        reused = Box([0])
+        for n in range(6):
+            reused.content[0] = n
+            yield n % 2, reused
+
+    def joined(held, value):
+        result.content[:] = held.content + value.content
+        return result
+
+    groups, _ = shuffled([path], [pairs()], combine=Fold(joined), partition=lambda *_: 0)
+    assert groups == repr([[(0, [Box([0, 2, 4])]), (1, [Box([1, 3, 5])])], []])
+
+
+@pytest.mark.parametrize("path", ["bytes", "objects"])
+def test_error_in_a_fold_of_objects_is_raised_before_the_next_pair_is_read(path):
+    pairs = iter([("a", 1), ("a", [2]), ("b", 3)])
+    with pytest.raises(BadPair, match=r"can't fold the values 1 and \[2\]"):
+        shuffled([path], [pairs], combine=Fold(operator.add))
+    assert list(pairs) == [("b", 3)]
+
+
+@pytest.mark.parametrize("path", ["bytes", "objects"])
+def test_unpicklable_result_of_a_fold_is_reported_with_its_key(path):
+    with pytest.raises(BadPair, match=r"the pair \('a', .* can't be sent"):
+        shuffled([path], [[("a", 1), ("a", 2)]], combine=Fold(lambda *_: threading.Lock()))
+
+
+def test_times_named_tuples_and_folded_objects_stay_in_the_compiled_core():
+    collector = new_collector("bytes", Fold(operator.add))
+    keys = [date.min, (datetime(2024, 1, 1, tzinfo=ROME), "a"), Point(1, datetime.min)]
+    collector.collect([(key, [1.5]) for key in keys * 3])
+    assert isinstance(collector._held, _core.Buffer)
+
+
 def new_collector(path, combine, ordering=PLAIN, memory_bytes=LARGE):
     writer = PieceWriter(0, 1, lambda *block: None)
     with using_shuffle(path):
@@ -270,6 +377,12 @@ def first_and_last(key, values):
 )
 def test_compiled_core_and_python_report_equal_buffer_sizes_for_any_pairs(maps, ordering, limit):
     on_bytes, on_objects = sizes_after_each(maps[0], first_and_last, ordering, limit)
+    assert on_bytes == on_objects
+
+
+@given(maps_of(KEYS, VALUES | SUMMANDS), OBJECT_FOLDS, st.sampled_from([1500, 9000, LARGE]))
+def test_compiled_core_and_python_report_equal_sizes_of_folded_objects(maps, combine, limit):
+    on_bytes, on_objects = sizes_after_each(maps[0], combine, PLAIN, limit)
     assert on_bytes == on_objects
 
 
@@ -311,12 +424,12 @@ def test_compiled_core_and_python_give_identical_float_sums_after_spills(combine
     assert counters["spills"] > 0
 
 
-WORD, MOMENT, BYTE = "one text", date(2020, 1, 2), b"x"
-SHARED_KEYS = st.sampled_from([WORD, (WORD, WORD), MOMENT, BYTE])
+WORD, MOMENT, BYTE = "one text", Day(2020, 1, 2), b"x"
+SHARED_KEYS = st.sampled_from([WORD, (WORD, WORD), MOMENT, BYTE, date.max, Point(WORD, WORD)])
 SHARED = st.sampled_from(
     [
         *(WORD, MOMENT, BYTE, "y", "Y".lower(), math.nan, (WORD, WORD), [WORD, WORD]),
-        *((WORD, MOMENT), (WORD, SimpleNamespace(a=WORD))),
+        *(date.max, (date.max, date.max), (WORD, MOMENT), (WORD, SimpleNamespace(a=WORD))),
     ]
 )
 """A strategy for values in which the same object occurs several times.
@@ -354,7 +467,7 @@ def test_compiled_core_and_python_give_identical_pickles_of_combiner_results(
 
 
 @pytest.mark.parametrize("combine", [None, total, Fold(operator.add)])
-@pytest.mark.parametrize("other", [date(2020, 1, 1), Decimal(7), Text("7")])
+@pytest.mark.parametrize("other", [Day(2020, 1, 1), Decimal(7), Text("7")])
 def test_compiled_core_matches_python_when_an_unusual_key_type_appears_mid_task(other, combine):
     pairs = [(key, 0.1 * n) for n in range(100) for key in (n % 9, str(n % 9))]
     maps = [pairs, [*pairs, (other, 1), *pairs], pairs]
@@ -418,13 +531,14 @@ def test_compiled_core_stores_common_types_in_packed_blocks():
 
 @pytest.mark.long
 def test_compiled_core_leaks_no_references_or_memory():
-    key, value = ("leak", 2**70, "\ud800"), ("text" * 9, 1e9, [b"x"])
+    key = ("leak", 2**70, "\ud800", date.min, Point(1, datetime(2024, 1, 1, tzinfo=ROME)))
+    value = ("text" * 9, 1e9, [b"x"], Box({"a": []}), datetime.max)
 
     def work():
-        for combine in (None, lambda k, values: [(k, list(values))]):
+        for combine in (None, listed, Fold(extended)):
             pairs = [(key, value), (str(random.random()), value), (key, key)] * 20
             ordering = Ordering(is_text, True, first_part)
-            for maps in ([pairs], [[*pairs, (date.min, 1)]]):
+            for maps in ([pairs], [[*pairs, (Decimal(1), 1)]]):
                 shuffled(["bytes"], maps, combine=combine, ordering=ordering, memory=(900, 900))
         shuffled(["bytes"], [[(key, 1e9), (key, 2**40)] * 40], combine=Fold(max))
         with pytest.raises(ZeroDivisionError):
