@@ -11,9 +11,12 @@ as in `age=("age", "max")`.
 import contextlib
 import functools
 import itertools
+import math
+import operator
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import date, timedelta
+from datetime import date, datetime, timedelta
+from decimal import Decimal
 from typing import Any, NamedTuple
 
 import mapreduce.values.aggregates as aggregates
@@ -22,10 +25,12 @@ from mapreduce.columns import placeholders
 from mapreduce.columns.exact_columns import NO_TYPE, Columns
 from mapreduce.columns.known_types import KnownTypes
 from mapreduce.data import columnar
+from mapreduce.data.batching import size_of
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.wanted import ALL, ONLY_NAMES, Wanted
+from mapreduce.data.row_loops import classes_of
 from mapreduce.dataset.base import remembered
 from mapreduce.dataset.base.arguments import check_choice
 from mapreduce.dataset.base.fields import (
@@ -50,9 +55,17 @@ from mapreduce.dataset.verbs.batches import lists
 from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 from mapreduce.errors import JobError
 from mapreduce.values.canonical import CANONICAL, canonical
+from mapreduce.values.partials import Partial, PartialTotal, exact_sums
 from mapreduce.values.snapshots import IMMUTABLE, snapshot
 
 BLOCK_ITEMS = 8192
+"""The maximum number of values or partial results that are folded at a time."""
+HELD_SHARE = 16
+"""A map task holds values in up to 1/16 of its memory, so that it emits each key less often."""
+_GROUP_BYTES = 200
+"""The memory of a key's list and its entry in a dict."""
+_SIMPLE = CANONICAL | {datetime, Decimal}
+"""The types whose values are immutable, and are missing only if they are None."""
 
 TALLY_ROWS = 16
 """How many partial results are merged at a time if they contain a `Tally`, which can be large."""
@@ -71,21 +84,40 @@ class _Fold(NamedTuple):
     final: Callable[[Sequence[Any]], Any]
 
 
-def _total(of_any: Callable[[Iterable[Any]], Any], values: Sequence[Any]) -> Any:
-    """Sum with `of_any`, except for integers, whose built-in sum is exact and much faster."""
-    return sum(values) if _are_integers(map(type, values)) else of_any(values)
+def _unless_plain(
+    of_any: Callable[[Any], Any], of_integers: Callable[[Any], Any], of_floats: Callable[[Any], Any]
+) -> Callable[[Sequence[Any]], Any]:
+    """Return `of_any`, with faster equivalents for only integers and for only finite floats."""
+
+    def fold(values: Sequence[Any]) -> Any:
+        kinds = classes_of(values)
+        if kinds <= {int, bool}:
+            return of_integers(values)
+        is_finite = kinds == {float} and math.isfinite(sum(values))
+        return of_floats(values) if is_finite else of_any(values)
+
+    return fold
 
 
-_are_integers = frozenset([int, bool]).issuperset
+def _total_of_floats(floats: Sequence[float]) -> PartialTotal:
+    return PartialTotal(exact_sums(floats) or (0.0,))
+
+
+def _mean_of_numbers(numbers: Sequence[float]) -> Partial:
+    return Partial(len(numbers), exact_sums(numbers))
+
+
 _FOLDS = {
     "count": _Fold(sum, sum),
     "sum": _Fold(
-        functools.partial(_total, aggregates.partial_total),
-        functools.partial(_total, aggregates.exact_total),
+        _unless_plain(aggregates.partial_total, sum, _total_of_floats),
+        _unless_plain(aggregates.exact_total, sum, aggregates.exact_total),
     ),
-    "mean": _Fold(aggregates.partial_mean, aggregates.mean),
-    "min": _Fold(aggregates.minimum, aggregates.minimum),
-    "max": _Fold(aggregates.maximum, aggregates.maximum),
+    "mean": _Fold(
+        _unless_plain(aggregates.partial_mean, _mean_of_numbers, _mean_of_numbers), aggregates.mean
+    ),
+    "min": _Fold(_unless_plain(aggregates.minimum, min, min), aggregates.minimum),
+    "max": _Fold(_unless_plain(aggregates.maximum, max, max), aggregates.maximum),
     "std": _Fold(spread.partial_moments, spread.std),
     "count_distinct": _Fold(spread.partial_tally, spread.count_distinct),
     "median": _Fold(spread.partial_tally, functools.partial(spread.quantile, 0.5)),
@@ -109,14 +141,17 @@ class _Column(NamedTuple):
     """The function that extracts the value to aggregate, or None to use the item itself."""
     fold: str
 
+    @property
+    def counts_items(self) -> bool:
+        """Whether the result is the number of items, which needs no value from them."""
+        return self.fold == "count" and self.of is None
+
     def value(self, item: Any) -> Any:
+        """Return a checked copy of an item's value. A value of a `_SIMPLE` type is not changed."""
         value = item if self.of is None else self.of(item)
-        if self.fold == "count":
-            if self.of is None:
-                return 1
-            if type(value) in IMMUTABLE:
-                return int(value is not None)
-            return int(not tabular.is_missing(value) and canonical(value) is not None)
+        if self.fold == "count" and type(value) not in _SIMPLE:
+            is_missing = type(value) not in IMMUTABLE and tabular.is_missing(value)
+            return None if is_missing or canonical(value) is None else True
         if self.fold in ("sum", "mean") and isinstance(value, str | bytes | dict | list | tuple):
             raise JobError(
                 f"{self.fold} needs numbers, not {shown(value)}: name a field, and convert the "
@@ -270,28 +305,91 @@ class PartialRows(MakesKeys):
         return keys, [(next(iter(names_in(col.of)), None), col.fold) for col in self.columns]
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
-        folds = [_fold(col.fold).partial for col in self.columns]
-        for block in lists(self._keyed(items, context), BLOCK_ITEMS):
-            groups: dict[Any, tuple[Any, list[Any]]] = {}
-            for key, values in block:
-                same = key if CANONICAL.issuperset(map(type, key)) else canonical(key)
-                groups.setdefault(same, (key, []))[1].append(values)
+        folds = [
+            _count_present if col.fold == "count" else _fold(col.fold).partial
+            for col in self.columns
+        ]
+        count_places = [at for at, col in enumerate(self.columns) if col.counts_items]
+        keyed = self._keyed(items, context)
+        while groups := _grouped(keyed, context._engine.memory_bytes // HELD_SHARE):
             for key, rows in groups.values():
-                yield key, _folded(folds, rows)
+                for start in range(0, len(rows), BLOCK_ITEMS):
+                    block = rows[start : start + BLOCK_ITEMS]
+                    columns: list[Any] = list(zip(*block))
+                    for at in count_places:
+                        columns.insert(at, block)
+                    yield key, tuple(map(operator.call, folds, columns))
+            del groups
 
     def _keyed(self, items: Items, context: Context) -> Iterator[Pair]:
+        """Yield each item's key, and its values for the columns that need a value.
+
+        If all of these are fields, one call extracts them. `_Column.value` then checks only the
+        first row with each combination of `_SIMPLE` types.
+        """
+        columns = [col for col in self.columns if not col.counts_items]
+        are_fields = not self.may_change and all(col.of is not None for col in columns)
+        key_of = _getter(self.keys)
+        values_of = _getter([col.of for col in columns])
+        checked: set[tuple[type, ...]] = set()
+        types: tuple[type, ...] = (object,)
         for item in items:
+            if are_fields:
+                try:
+                    row = item if type(item) is dict else tabular.as_row(item)
+                    pair = key_of(row), (values := values_of(row))
+                    types = tuple(map(type, values))
+                except Exception:  # the functions below report the error, with its remedy
+                    types = (object,)
+                if types in checked:
+                    yield pair
+                    continue
             key = []
-            values = []
+            copies = []
             try:
                 for function in self.keys:
                     key.append(function(item))
-                for column in self.columns:
+                for column in columns:
                     function = column.of or column.value
-                    values.append(column.value(item))
+                    copies.append(column.value(item))
             except Exception as error:
                 fail(function, error, item, context)
-            yield tuple(key), values
+            if are_fields and _SIMPLE.issuperset(types):
+                checked.add(types)
+            yield tuple(key), tuple(copies)
+
+
+def _getter(fields: Iterable[object]) -> Callable[[Any], tuple[Any, ...]]:
+    """Return a function that gives a tuple of a row's values for the `Field`s among `fields`."""
+    names = [field.name for field in fields if type(field) is Field]
+    if len(names) == 1:
+        [name] = names
+        return lambda row: (row[name],)
+    return operator.itemgetter(*names) if names else lambda row: ()
+
+
+def _grouped(pairs: Iterator[Pair], limit_bytes: int) -> dict[Any, tuple[Any, list[Any]]]:
+    """Read blocks of pairs up to a memory limit. Map each canonical key to a key and its values."""
+    groups: dict[Any, tuple[Any, list[Any]]] = {}
+    find = groups.get
+    held_bytes = 0
+    while held_bytes <= limit_bytes:
+        known = len(groups)
+        key = None
+        for key, values in itertools.islice(pairs, BLOCK_ITEMS):
+            if (group := find(key)) is None:
+                key = snapshot(key)
+                group = groups.setdefault(canonical(key), (key, []))
+            group[1].append(values)
+        if key is None:
+            break
+        held_bytes += BLOCK_ITEMS * size_of(values)
+        held_bytes += (len(groups) - known) * (_GROUP_BYTES + size_of(key))
+    return groups
+
+
+def _count_present(values: Sequence[Any]) -> int:
+    return len(values) - operator.countOf(values, None)
 
 
 @dataclass(frozen=True)

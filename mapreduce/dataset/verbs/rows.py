@@ -14,6 +14,7 @@ from mapreduce.data.columnar.tables import ItemTable, NeedsRows, Same
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import Row, as_row
 from mapreduce.data.formats.wanted import ALL, Wanted
+from mapreduce.data.row_loops import classes_of, has_plain_values
 from mapreduce.dataset.base import remembered
 from mapreduce.dataset.base.fields import key_columns, near_miss, nested_advice
 from mapreduce.dataset.base.operations import (
@@ -31,7 +32,7 @@ from mapreduce.engine.plan import plan_version
 from mapreduce.errors import JobError
 from mapreduce.values.canonical import FROZEN_DICTS
 from mapreduce.values.portable_hash import order
-from mapreduce.values.snapshots import IMMUTABLE, snapshot
+from mapreduce.values.snapshots import IMMUTABLE
 
 
 def checked_names(method: str, arguments: Iterable[Any]) -> tuple[str, ...]:
@@ -243,17 +244,8 @@ def renaming(names: object) -> Rename:
 _DICT = b"\0dict"
 
 
-class _RowKey(tuple[Any, ...]):
-    """A hashable key for a dict, which carries the original dict as `row`.
-
-    The shuffle keeps the first of equal keys, so a reducer sees the first of equal dicts.
-    """
-
-    row: Row
-
-
 class DistinctKeys(KeepsRows, MakesKeys):
-    """Yields (item, 1) for `distinct`, wrapping each dict in a hashable `_RowKey`."""
+    """Yields (item, 1) for `distinct`, or (hashable form, row) if the item is a dict."""
 
     on_tables = OnTables.FOLDS
     looks_at = ALL
@@ -265,14 +257,11 @@ class DistinctKeys(KeepsRows, MakesKeys):
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         for item in items:
             if type(item) is dict or type(item) in FROZEN_DICTS:
-                key = _RowKey(_frozen(item))
-                key.row = snapshot(item)
-                yield key, 1
+                yield _frozen(item), item
             else:
                 yield item, 1
 
     def of_table(self, table: ItemTable) -> ItemTable:
-        # A table's key is a plain tuple that can't carry its row, so the row is the value.
         if type(row := table.layout) is not dict:
             raise NeedsRows("distinct() has pairs, and names no field")
         names = sorted(row)
@@ -282,28 +271,23 @@ class DistinctKeys(KeepsRows, MakesKeys):
 
 
 def first_of(first: Any, _: Any) -> Any:
-    """Keep the first value; this is the combiner of `distinct`.
-
-    A key's values may mix rows and the placeholder 1, if a task falls back from tables to rows.
-    """
+    """Keep the first value; this is the combiner of `distinct`."""
     return first
 
 
 class DistinctItems(FirstValues):
     def apply(self, items: Items, context: Context) -> Items:
         for key, values in items:
-            if type(key) is _RowKey:
-                yield key.row
-            elif type(key) is tuple and type(row := next(values)) is dict:
-                yield row
-            else:
-                yield key
+            first = next(values)
+            yield key if type(first) is int else first
 
 
 def _frozen(value: Any) -> Any:
     """Return a hashable form that is equal for equal values, whatever a dict's field order."""
     if type(value) in IMMUTABLE:
         return value
+    if type(value) is dict and has_plain_values(value) and classes_of(value) == {str}:
+        return _DICT, *itertools.chain.from_iterable(sorted(value.items()))  # the usual row
     if isinstance(value, dict) or type(value) in FROZEN_DICTS:
         fields = sorted(value.items(), key=lambda field: order(field[0]))
         return _DICT, *(_frozen(part) for field in fields for part in field)

@@ -5,6 +5,7 @@ import math
 import operator
 import random
 from decimal import Decimal
+from typing import NamedTuple
 
 import numpy
 import pandas
@@ -12,6 +13,7 @@ import pytest
 
 from mapreduce import Dataset
 from mapreduce.dataset.shuffles import aggregation
+from mapreduce.errors import JobError
 
 pytestmark = pytest.mark.slow
 
@@ -25,6 +27,7 @@ ORDERS = [
     }
     for _ in range(300)
 ]
+FIELDS = "day", "price"
 PRICES = [row["price"] for row in ORDERS if row["price"] is not None]
 
 
@@ -39,6 +42,47 @@ def test_aggregate_by_several_fields_matches_pandas(per_task, monkeypatch):
     groups = pandas.DataFrame(ORDERS).groupby(["user", "day"], dropna=False)
     expected = groups.agg(rows=("price", "size"), **wanted).reset_index()
     pandas.testing.assert_frame_equal(found, expected, check_dtype=False)
+
+
+class Order(NamedTuple):
+    user: str | None
+    day: int
+    price: float | None
+
+
+@pytest.mark.parametrize("held_share", [16, 1 << 40])
+@pytest.mark.parametrize("convert", [dict, lambda row: Order(**row)])
+def test_fields_and_functions_give_the_same_aggregates(held_share, convert, monkeypatch):
+    monkeypatch.setattr(aggregation, "BLOCK_ITEMS", 7)
+    monkeypatch.setattr(aggregation, "HELD_SHARE", held_share)
+    folds = "count", "sum", "mean", "min", "max", "std", "median", "count_distinct"
+
+    def results(rows, source):
+        wanted = {f"{fold} {name}": (source(name), fold) for fold in folds for name in FIELDS}
+        return Dataset.from_items(rows).aggregate("user", **wanted, n="count").collect(**INLINE)
+
+    assert results(list(map(convert, ORDERS)), str) == results(ORDERS, operator.itemgetter)
+
+
+def test_aggregate_copies_the_values_of_a_reused_row():
+    def reused(_):
+        row = {"key": "a", "sizes": [0], "n": 0}
+        for n in (2, 3, 1):
+            row["n"] = row["sizes"][0] = n
+            yield row
+
+    rows = Dataset.range(1).flat_map(reused)
+    found = rows.aggregate("key", most=("sizes", "max"), n=("n", "sum")).collect(**INLINE)
+    assert found == [{"key": "a", "most": [3], "n": 6}]
+
+
+@pytest.mark.parametrize(
+    ("last", "message"), [({"n": "7"}, "sum needs numbers"), ({"m": 7}, "has no field 'n'")]
+)
+def test_aggregate_checks_a_bad_row_that_follows_good_rows(last, message):
+    rows = Dataset.from_items([{"n": 1}, {"n": 2}, last], per_task=3)
+    with pytest.raises(JobError, match=message):
+        rows.aggregate(None, n=("n", "sum")).collect(**INLINE)
 
 
 @pytest.mark.parametrize("per_task", [17, 100, 300])
