@@ -48,7 +48,7 @@ BENCHMARKS = {
     "sort": "sorting a million records, against a handwritten program and other tools",
     "index": "an inverted index, against a handwritten program and other tools",
     "join": "a join of two tables, against a handwritten program and other tools",
-    "everyday": "eight everyday pipelines, against handwritten programs, Polars and Ray Data",
+    "everyday": "sixteen everyday pipelines, against handwritten programs, Polars and Ray Data",
     "shapes": "the plan of a sort of 1 TB, large rows, and real sorts of up to 10 GB",
     "cores": "how many cores one node, and eight nodes, can serve in a shuffle",
 }

@@ -5,6 +5,7 @@ import json
 import random
 import sysconfig
 from collections.abc import Callable, Iterator
+from datetime import datetime, timedelta
 from pathlib import Path
 
 from benchmarks.data import zipf
@@ -12,6 +13,7 @@ from benchmarks.support import cache
 
 FILES = 8
 LINKS_OF_A_PAGE = 8
+ORDERS_OF_A_CUSTOMER = 20
 REPEATED = 0.2
 """The fraction of documents that repeat the text of an earlier document."""
 VOCABULARY = 160_000
@@ -130,6 +132,95 @@ def requests(size_bytes: int, folder: Path = cache.FOLDER) -> Path:
             )
 
     return _files(f"requests-{size_bytes}", ".jsonl", _filled(size_bytes, lines), folder)
+
+
+def log_lines(count: int, folder: Path = cache.FOLDER) -> Path:
+    """Generate a web server's log as text, with 30 days of requests for 3,000 paths."""
+
+    def line(draw: random.Random, _: int) -> str:
+        address = f"10.0.{draw.randrange(256)}.{draw.randrange(256)}"
+        request = f"GET /shop/item/{int(draw.random() ** 3 * 3000)} HTTP/1.1"
+        status = draw.choice([200] * 8 + [304, 404])
+        return f'{address} - [{_moment(draw)}] "{request}" {status} {draw.randrange(90_000)}'
+
+    return _numbered_lines(f"log-{count}", ".txt", count, line, folder)
+
+
+def events(count: int, folder: Path = cache.FOLDER) -> Path:
+    """Generate page views in random order, as JSON Lines."""
+
+    def row(draw: random.Random, number: int) -> dict:
+        user = f"user{draw.randrange(20_000)}"
+        page = f"/page/{draw.randrange(500)}"
+        return {"id": number, "user": user, "time": _moment(draw), "page": page}
+
+    return _rows("events", count, row, folder)
+
+
+def orders(count: int, folder: Path = cache.FOLDER) -> Path:
+    """Generate orders with two nested lines each. One in eleven has an unknown customer."""
+
+    def row(draw: random.Random, number: int) -> dict:
+        return {
+            "id": number,
+            "customer": draw.randrange(count // ORDERS_OF_A_CUSTOMER * 11 // 10),
+            "shop": f"shop{draw.randrange(2000)}",
+            "cents": draw.randrange(100_000),
+            "lines": [{"sku": draw.randrange(5000), "cents": draw.randrange(9000)} for _ in "ab"],
+        }
+
+    return _rows("orders", count, row, folder)
+
+
+def customers(order_count: int, folder: Path = cache.FOLDER) -> Path:
+    """Generate the customers of `orders`, each with a nested address."""
+
+    def row(draw: random.Random, number: int) -> dict:
+        address = {"town": f"town{draw.randrange(300)}", "zip": draw.randrange(100_000)}
+        return {"customer": number, "name": f"name{number}", "address": address}
+
+    return _rows("customers", order_count // ORDERS_OF_A_CUSTOMER, row, folder)
+
+
+def readings(count: int, folder: Path = cache.FOLDER) -> Path:
+    """Generate flat rows, of which about a third repeat an earlier row."""
+
+    def row(draw: random.Random, _: int) -> dict:
+        sensor = draw.randrange(count // 2)
+        return {"sensor": f"s{sensor}", "site": sensor % 50, "level": draw.randrange(2)}
+
+    return _rows("readings", count, row, folder)
+
+
+def articles(count: int, folder: Path = cache.FOLDER) -> Path:
+    """Generate rows with a text of 40 words, from a vocabulary of 50,000 words."""
+
+    def row(draw: random.Random, number: int) -> dict:
+        words = (f"Word{int(draw.random() ** 4 * 50_000)}" for _ in range(40))
+        return {"id": number, "text": ", ".join(words)}
+
+    return _rows("articles", count, row, folder)
+
+
+def _moment(draw: random.Random) -> str:
+    return (datetime(2026, 3, 1) + timedelta(seconds=draw.randrange(30 * 86_400))).isoformat()
+
+
+def _rows(name: str, count: int, row: Callable[[random.Random, int], dict], folder: Path) -> Path:
+    def line(draw: random.Random, number: int) -> str:
+        return json.dumps(row(draw, number))
+
+    return _numbered_lines(f"{name}-{count}", ".jsonl", count, line, folder)
+
+
+def _numbered_lines(
+    name: str, suffix: str, count: int, line: Callable[[random.Random, int], str], folder: Path
+) -> Path:
+    def write(path: Path, draw: random.Random) -> None:
+        numbers = range(int(path.stem), count, FILES)
+        path.write_text("".join(f"{line(draw, number)}\n" for number in numbers))
+
+    return _files(name, suffix, write, folder)
 
 
 def _filled(size_bytes: int, lines: Callable[[random.Random], Iterator[str]]) -> Write:

@@ -69,11 +69,16 @@ class Work(NamedTuple):
     """The handwritten program's command, if that program is not in `handwritten_everyday`."""
     program: str = ""
     """The name of the function that each contestant runs, if it differs from the workload's."""
+    make_other: Callable[..., Path] | None = None
+    """Generates a second input from the same size."""
+
+    def inputs(self, size: int, **options: Path) -> list[Path]:
+        return [make(size, **options) for make in (self.make, self.make_other) if make]
 
 
 GNU_SORT = pipeline(f'sort -S 512M --parallel={PROCESSES} "$2" > "$1/part-0"')
 WORDS = python("handwritten_words")
-WORKS = {
+WITH_PEERS = {
     "pagerank": Work("PageRank, {:,} links, 10 rounds", data.links, 320_000, 4),
     "parquet": Work("{:,} Parquet rows through `map`", data.trips, 4_000_000, 1.0, same_rows),
     "distinct": Work("`distinct`, {:,} bytes of JSON", data.documents, 280 * MB, 1.7, same_json),
@@ -84,6 +89,20 @@ WORKS = {
     "sort": Work("sort, {:,} lines", tables.records, 10_000_000, 1.4, same_bytes, GNU_SORT),
     "sums": Work("sums by key, {:,} bytes of CSV", data.sales, 200 * MB, 0.8),
     "clean": Work("filter and map, {:,} bytes of JSON", data.requests, 280 * MB, 0.8, same_json),
+}
+"""The workloads that also have programs for Polars and Ray Data."""
+WORKS = {
+    **WITH_PEERS,
+    "days": Work("count by date, {:,} log lines", data.log_lines, 800_000, 1.35),
+    "summary": Work("`aggregate`, {:,} parsed log lines", data.log_lines, 800_000, 1.35),
+    "nested_join": Work(
+        "join, {:,} nested rows", data.orders, 400_000, 1.35, make_other=data.customers
+    ),
+    "latest": Work("latest row by key, {:,} nested rows", data.orders, 400_000, 1.35),
+    "unique_rows": Work("`distinct`, {:,} flat rows", data.readings, 400_000, 1.35),
+    "explode": Work("means of dataclasses, {:,} nested rows", data.orders, 400_000, 1.35),
+    "by_time": Work("sort by datetime, {:,} rows", data.events, 400_000, 1.35),
+    "postings": Work("inverted index, {:,} articles", data.articles, 30_000, 1.35),
 }
 
 
@@ -114,9 +133,10 @@ def main(
 def _row(name: str, scale: float, peers: Sequence[str], rounds: int) -> str:
     work, known = WORKS[name], contestants(name)
     size = round(work.size * scale)
-    inputs = [work.make(size)]
+    inputs = work.inputs(size)
     warm_page_cache(inputs)
-    chosen = [known[one] for one in ("hand", "ours", *peers)]
+    compared = peers if name in WITH_PEERS else ()
+    chosen = [known[one] for one in ("hand", "ours", *compared)]
     results = run_rounds([one for one in chosen if not one.missing], inputs, work.check, rounds)
     by_hand, ours, *others = (results.get(one, []) for one in chosen)
     cpu_ratio = statistics.median(one.cpu_s / other.cpu_s for one, other in zip(ours, by_hand))
@@ -127,6 +147,7 @@ def _row(name: str, scale: float, peers: Sequence[str], rounds: int) -> str:
         str(work.aim),
         f"{cpu_ratio:.2f}",
         *(_peer_cell(measures, by_hand) for measures in others),
+        *[""] * (len(peers) - len(compared)),
     ]
     return f"| {' | '.join(cells)} |"
 

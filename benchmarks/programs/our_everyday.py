@@ -55,7 +55,52 @@ def clean(output: str, folder: str, **options) -> None:
     served.map(user.cleaned).write(output, format="jsonlines", **options)
 
 
-PROGRAMS = {one.__name__: one for one in (pagerank, parquet, distinct, words, sort, sums, clean)}
+def days(output: str, folder: str, **options) -> None:
+    Dataset.read(folder).count_by(user.day_and_path).map(user.day_line).write(output, **options)
+
+
+def summary(output: str, folder: str, **options) -> None:
+    requests = Dataset.read(folder).map(user.parsed)
+    totals = requests.aggregate("path", n="count", sent=("size", "sum"), most=("size", "max"))
+    totals.map(user.summary_line).write(output, **options)
+
+
+def nested_join(output: str, orders: str, customers: str, **options) -> None:
+    joined = Dataset.read(orders).join(Dataset.read(customers), on="customer")
+    joined.map(user.order_line).write(output, **options)
+
+
+def latest(output: str, folder: str, **options) -> None:
+    orders = Dataset.read(folder).map(user.by_customer)
+    orders.reduce_by_key(user.later).map(user.latest_line).write(output, **options)
+
+
+def unique_rows(output: str, folder: str, **options) -> None:
+    readings = Dataset.read(folder).map(user.normalized)
+    readings.distinct().map(user.reading_line).write(output, **options)
+
+
+def explode(output: str, folder: str, **options) -> None:
+    sales = Dataset.read(folder).flat_map(user.sales_of).filter(user.is_large)
+    sales.map(user.by_sku).reduce_by_key(user.added).map(user.mean_line).write(output, **options)
+
+
+def by_time(output: str, folder: str, **options) -> None:
+    Dataset.read(folder).sort(user.time_of).map(user.event_line).write(output, **options)
+
+
+def postings(output: str, folder: str, **options) -> None:
+    index = Dataset.read(folder).flat_map(user.postings).group_by_key()
+    index.map(user.index_line).write(output, **options)
+
+
+PROGRAMS = {
+    program.__name__: program
+    for program in (
+        *(pagerank, parquet, distinct, words, sort, sums, clean),
+        *(days, summary, nested_join, latest, unique_rows, explode, by_time, postings),
+    )
+}
 
 if __name__ == "__main__":
     PROGRAMS[sys.argv[1]](*sys.argv[2:], processes=PROCESSES)

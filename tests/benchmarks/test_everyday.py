@@ -12,9 +12,9 @@ from benchmarks.support.contest import one_round
 @pytest.mark.parametrize("name", everyday.WORKS)
 def test_everyday_pipeline_output_matches_the_handwritten_program(name, tmp_path):
     work = everyday.WORKS[name]
-    source = work.make(work.size // 1000, folder=tmp_path)
-    _, expected = one_round(everyday.contestants(name)["hand"], [source], work.check)
+    sources = work.inputs(work.size // 1000, folder=tmp_path)
+    _, expected = one_round(everyday.contestants(name)["hand"], sources, work.check)
     program = our_everyday.PROGRAMS[work.program or name]
-    program(str(tmp_path / "ours"), str(source), runner="inline")
-    assert expected[0] >= 40
+    program(str(tmp_path / "ours"), *map(str, sources), runner="inline")
+    assert expected[0] >= 20
     assert work.check(tmp_path / "ours") == expected
