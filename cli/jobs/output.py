@@ -94,11 +94,9 @@ def output(
                 f"the output has {len(chosen):,} Parquet files, which are unreadable when "
                 f"concatenated: `dynamo get -r {record.output} -o DIR` downloads them separately"
             )
-        loss = output_changes.missing_files(record, sizes)
-        # No other job reuses the names of a table update's files, so these files are the job's.
-        is_intact = record.updates_table and not loss
-        if not is_intact and (warning := output_changes.later_writer(record, success)):
-            _warn(warning)
+        replacement, loss = output_changes.replacement_or_loss(record, success, sizes)
+        if replacement:
+            _warn(replacement)
         elif loss and not named:
             raise RequestError(loss)
         if to is None:

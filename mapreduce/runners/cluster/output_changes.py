@@ -17,6 +17,18 @@ from mapreduce.data.outputs.snapshots import Success
 from mapreduce.features.report.record import JobRecord, has_written
 
 
+def replacement_or_loss(
+    record: JobRecord, success: Success, sizes: Mapping[str, int]
+) -> tuple[str, str]:
+    """Return the messages of `later_writer` and `missing_files`. At most one is not empty."""
+    loss = missing_files(record, sizes)
+    # No other job reuses the names of a table update's files, so these files are the job's.
+    if record.updates_table and not loss:
+        return "", ""
+    replacement = later_writer(record, success)
+    return replacement, "" if replacement else loss
+
+
 def later_writer(record: JobRecord, success: Success) -> str:
     """Return a message if a later commit may have replaced the job's files, and otherwise ""."""
     if log := appends.log_in(success):
