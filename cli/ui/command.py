@@ -70,7 +70,7 @@ def ui(
     if ready_fd is None:
         if key:
             _refuse_wider_link(config, identity.Identity.of(key))
-        server.serve(config, address, url, lambda link: click.echo(f"the dashboard is at {link}"))
+        server.serve(config, address, url, _print_link, prints_links=True)
         return
     if key:
         identity.record(config, address, key)
@@ -81,6 +81,10 @@ def ui(
         )
     finally:
         file.unlink(missing_ok=True)
+
+
+def _print_link(link: str) -> None:
+    click.echo(f"the dashboard is at {link}")
 
 
 def _select_key(config: ClusterConfig, address: str, kept_key: str | None) -> KeyFile | None:
@@ -136,4 +140,4 @@ def announce(config: ClusterConfig, warn: Say) -> None:
     if reason := identity.why_no_link(config, running):
         warn(f"warning: {reason}")
     else:
-        click.echo(f"the dashboard is at {link_file(config, config.ui).read_text()}")
+        _print_link(link_file(config, config.ui).read_text())

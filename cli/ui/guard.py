@@ -32,11 +32,12 @@ HEADERS = {
     "Referrer-Policy": "same-origin",
     "X-Content-Type-Options": "nosniff",
 }
-LINK_USED = """\
-This browser is not logged in, and the link that it opened is not valid: each link works once.
-
-Run `mapreduce ui` where the dashboard runs; it prints a new link.
-"""
+NOT_LOGGED_IN = "This browser is not logged in. A login link works only once."
+LINK_IS_PRINTED = (
+    "Open the last link in the output of the running `mapreduce ui`, in its terminal or log. "
+    "It prints a new link after each login."
+)
+LINK_ON_REQUEST = "Run `mapreduce ui` where the dashboard runs; it prints a new link."
 
 
 class Sessions:
@@ -83,14 +84,18 @@ class Guard:
         address: str,
         changed_link: Callable[[], object] = lambda: None,
         url: str = "",
+        *,
+        prints_links: bool = False,
     ) -> None:
         """Wrap `app`, which listens at `address` and has the public `url` if behind a proxy.
 
-        `changed_link` is called when a login link has been used up and replaced.
+        `changed_link` is called when a login link has been used up and replaced. `prints_links`
+        is true for a dashboard in the foreground, which prints each new link itself.
         """
         self._app = app
         self._sessions = sessions
         self._changed_link = changed_link
+        self._link_advice = LINK_IS_PRINTED if prints_links else LINK_ON_REQUEST
         host, _, port = address.rpartition(":")
         self._public = urlsplit(url)
         self._hosts: Collection[str] = {host, *LOOPBACK, _name(self._public.netloc) or host}
@@ -142,7 +147,7 @@ class Guard:
             return PlainTextResponse("The dashboard was started again: load the page again.\n", 403)
         new = self._sessions.open(request.query_params.get("token"))
         if new is None:
-            return PlainTextResponse(LINK_USED, 403)
+            return PlainTextResponse(f"{NOT_LOGGED_IN}\n\n{self._link_advice}\n", 403)
         reply = _without_token(request)
         reply.set_cookie(
             self._cookie,

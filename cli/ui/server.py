@@ -25,11 +25,14 @@ def serve(
     url: str,
     changed_link: Callable[[str], None],
     ready: Callable[[], None] = lambda: None,
+    *,
+    prints_links: bool = False,
 ) -> None:
     """Serve the dashboard at `address` (host:port) until SIGTERM or SIGINT.
 
     `url` is the public URL behind a proxy, or "". `changed_link` receives each new login link.
-    `ready` is called after the first link, once the port is listening.
+    `ready` is called after the first link, once the port is listening. `prints_links` says
+    whether `changed_link` prints the links.
     """
     sessions = Sessions(has_login=config.keys is not None or bool(url))
 
@@ -37,7 +40,8 @@ def serve(
         changed_link(sessions.link(address, url))
 
     with contextlib.closing(Questions(config)) as questions, _listening(address) as listener:
-        app = Guard(Pages(questions, urlsplit(url).path).app(), sessions, address, tell, url)
+        pages = Pages(questions, urlsplit(url).path).app()
+        app = Guard(pages, sessions, address, tell, url, prints_links=prints_links)
         settings = uvicorn.Config(
             app,
             timeout_graceful_shutdown=STOP_S,
@@ -57,7 +61,8 @@ def _listening(address: str) -> Iterator[socket.socket]:
         reason = os.strerror(error.errno) if error.errno else str(error)  # str(error) is verbose
         raise NodeFailed(
             f"the dashboard can't listen on {address}: {reason}; stop what uses the port, or "
-            "choose another address"
+            "choose another address; if `mapreduce ui` already runs there, open the last link that "
+            "it has printed"
         ) from None
     with listener:
         yield listener

@@ -50,6 +50,18 @@ def test_nothing_is_shown_without_a_session(guard: Guard, cookie: str) -> None:
     assert "mapreduce ui" in reply.text
 
 
+@pytest.mark.parametrize(
+    ("prints_links", "advice"), [(True, "Open the last link"), (False, "Run `mapreduce ui`")]
+)
+def test_used_link_says_where_the_next_link_is(
+    sessions: Sessions, prints_links: bool, advice: str
+) -> None:
+    guard = Guard(shows_form_token, sessions, ADDRESS, prints_links=prints_links)
+    link = sessions.link(ADDRESS)
+    opened(guard, link)
+    assert advice in opened(guard, link).text
+
+
 def test_session_is_invalid_after_the_dashboard_restarts(guard: Guard, sessions: Sessions) -> None:
     cookie = opened(guard, sessions.link(ADDRESS)).cookie
     restarted = Guard(shows_form_token, Sessions(has_login=True), ADDRESS)
