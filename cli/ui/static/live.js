@@ -4,14 +4,18 @@
 const page = () => document.getElementById("main");
 const silent = document.getElementById("silent");
 
+// Only nodes with the same key are updated from each other. So a link never changes its target,
+// and the row of a link follows it when other rows appear.
+function keyOf(node) {
+  if (node.nodeType !== Node.ELEMENT_NODE) return node.nodeName;
+  const link = node.localName === "tr" ? node.querySelector("a") : node;
+  return [node.nodeName, node.id, node.getAttribute("class"), link?.getAttribute("href")].join();
+}
+
 function update(old, now) {
-  if (old.nodeType !== now.nodeType || old.nodeName !== now.nodeName || old.id !== now.id) {
-    old.replaceWith(now);
-    return;
-  }
   if (old.nodeType !== Node.ELEMENT_NODE) {
     if (old.data !== now.data) old.data = now.data;
-    return;
+    return old;
   }
   for (const { name } of [...old.attributes]) {
     if (!now.hasAttribute(name)) old.removeAttribute(name);
@@ -19,9 +23,23 @@ function update(old, now) {
   for (const { name, value } of now.attributes) {
     if (old.getAttribute(name) !== value) old.setAttribute(name, value);
   }
-  const [before, after] = [[...old.childNodes], [...now.childNodes]];
-  before.slice(after.length).forEach((node) => node.remove());
-  after.forEach((node, i) => (i < before.length ? update(before[i], node) : old.append(node)));
+  updateChildren(old, now);
+  return old;
+}
+
+function updateChildren(old, now) {
+  const unused = Map.groupBy(old.childNodes, keyOf);
+  const children = [...now.childNodes].map((node) => {
+    const match = unused.get(keyOf(node))?.shift();
+    return match ? update(match, node) : node;
+  });
+  [...unused.values()].flat().forEach((node) => node.remove());
+  let next = old.firstChild;
+  for (const node of children) {
+    // Moving a node would take its focus away, so the other nodes are moved around it.
+    if (node === next || node.contains(document.activeElement)) next = node.nextSibling;
+    else old.insertBefore(node, next);
+  }
 }
 
 async function refresh() {
