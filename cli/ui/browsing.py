@@ -3,6 +3,7 @@
 import itertools
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
+from urllib.parse import urlencode
 
 from dynamo import files
 from dynamo.cli.store import listing
@@ -15,6 +16,8 @@ from dynamo.own_keys import NOT_BROWSED
 from dynamo.store import Store, entries_of
 
 PAGE_ENTRIES = 100
+MAX_CURSORS = 10
+"""How many pages' cursors a link contains. The limit keeps the links short enough for proxies."""
 
 
 class FolderItem(NamedTuple):
@@ -72,6 +75,28 @@ def page(store: Store, prefix: str, after: str = "") -> Page:
         )
     has_more = len(listed) > PAGE_ENTRIES
     return Page(entries, shown[-1] if has_more else "")
+
+
+def page_links(prefix: str, cursors: Sequence[str], next_after: str) -> dict[str, str]:
+    """Return the query strings of a listing's first, previous and next page, by their labels.
+
+    The store can't list keys backwards, so `cursors` contains the cursors of the previous pages,
+    followed by the cursor of this page.
+
+    >>> page_links("u", ["", "u1"], "u2")["Next page"]
+    'at=u&after=&after=u1&after=u2'
+    """
+    pages: dict[str, Sequence[str]] = {}
+    if cursors[-1]:
+        pages["First page"] = []
+    if cursors[:-1]:
+        pages["Previous page"] = cursors[:-1]
+    if next_after:
+        pages["Next page"] = [*cursors, next_after][-MAX_CURSORS:]
+    return {
+        label: urlencode({"at": prefix, "after": after}, doseq=True)
+        for label, after in pages.items()
+    }
 
 
 def own_keys(store: Store, after: str = "") -> Iterator[str]:
@@ -153,7 +178,10 @@ def _plain(key: str, value: bytes) -> Value:
 
 
 def _file(store: Store, path: str, manifest: files.Manifest) -> Value:
-    size_bytes = manifest.size_bytes
-    blocks = files.read_range(store, manifest, 0, wanted_bytes(path, size_bytes))
-    shown = preview(path, b"".join(blocks), size_bytes)
-    return Value(size_bytes, manifest.modified_at, shown, manifest.writer)
+    shown = file_preview(store, path, manifest)
+    return Value(manifest.size_bytes, manifest.modified_at, shown, manifest.writer)
+
+
+def file_preview(store: Store, path: str, manifest: files.Manifest) -> Preview:
+    blocks = files.read_range(store, manifest, 0, wanted_bytes(path, manifest.size_bytes))
+    return preview(path, b"".join(blocks), manifest.size_bytes)

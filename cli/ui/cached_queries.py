@@ -16,7 +16,7 @@ import msgspec
 from dynamo.cli.health import observation
 from dynamo.cli.options import open_master
 from dynamo.cli.store import ring as ring_commands
-from dynamo.cli.ui import browsing, cluster_page, timeline
+from dynamo.cli.ui import browsing, cluster_page, job_result, timeline
 from dynamo.cli.views import gateway_view, node_view
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError
@@ -27,7 +27,6 @@ from dynamo.system.threads import ThreadPool
 from mapreduce.cluster import history
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.history import PastTask
-from mapreduce.data import outputs
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import JobError
@@ -306,14 +305,8 @@ class Questions:
         ask = partial(browsing.item, self.store, self.config, key)
         return self._answer(("item", key), ask, SELDOM_S)
 
-    def result(self, record: JobRecord) -> Answer[list[browsing.Item]]:
-        """Return a list with the job's first non-empty output file, if any, for a preview."""
-
-        def ask() -> list[browsing.Item]:
-            pages = browsing.page(self.store, f"{record.output.rstrip('/')}/")
-            parts = [e for e in pages.entries if e.size_bytes and outputs.holds_output(e.name)]
-            return [browsing.item(self.store, self.config, part.key) for part in parts[:1]]
-
+    def result(self, record: JobRecord) -> Answer[job_result.Result]:
+        ask = partial(job_result.read, self.store, record)
         return self._answer(("result", record.run), ask, SELDOM_S)
 
     # The cluster ---------------------------------------------------------------------------------
@@ -370,10 +363,13 @@ class Questions:
 
 
 def search_jobs(master: Connection, text: str, state: str) -> JobList:
-    """Return the newest jobs whose names contain `text`. `state` may also be "paused" or ""."""
+    """Return the newest jobs whose names contain `text` in any case.
+
+    `state` may also be "paused" or "".
+    """
     listing = master.list_jobs(
         JOBS_SHOWN,
-        name=f"*{glob.escape(text)}*" if text else "*",
+        name=f"*{_in_any_case(text)}*" if text else "*",
         states=[] if state in ("", "paused") else [state],
         paused=state == "paused" if state else None,
         hide_actions=not text,
@@ -382,6 +378,15 @@ def search_jobs(master: Connection, text: str, state: str) -> JobList:
     counts = listing["counts"]
     cost_s = JOB_S * len(records) + (SEARCH_S * counts["kept"] if text else 0.0)
     return JobList(records, counts["listed"] - len(records), counts["hidden"], cost_s)
+
+
+def _in_any_case(text: str) -> str:
+    """Return a glob pattern that matches `text` in upper or lower case.
+
+    >>> _in_any_case("Wc-*")
+    '[wW][cC]-[*]'
+    """
+    return "".join(f"[{c.lower()}{c.upper()}]" if c.isalpha() else glob.escape(c) for c in text)
 
 
 def log_keys(store: Store, record: JobRecord, task: str) -> list[str]:

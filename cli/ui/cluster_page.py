@@ -4,6 +4,7 @@ import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from dynamo.cli.health.observation import Observation, Workers
 from dynamo.cli.store import ring as ring_commands
 from dynamo.cli.views import node_view, ring_picture, servers_view, show
 from dynamo.cli.views.node_view import milliseconds, rate
@@ -24,8 +25,8 @@ START_PERIODS = 6
 Nodes that are started together do not all come up at the same moment.
 """
 
-SILENT_STATES = ("no answer", "lost", "never seen", "full", "read-only", "slow disk")
-"""The states of servers that should answer and accept writes, but do not."""
+HEALTHY_STATES = {"up", "idle", "mapping", "waiting for maps", "reducing", "stopping"}
+"""The states of servers that work. A worker may be in several of them at once."""
 
 
 class Segment(NamedTuple):
@@ -171,16 +172,36 @@ def details(statuses: Mapping[str, Any], ring: Mapping[str, Any] | None) -> Iter
     return [*changes, *node_view.detail_lines(node_view.answered(statuses))]
 
 
-def summary(statuses: Mapping[str, Any], report: Mapping[str, Any] | None) -> str:
-    """Summarize how many nodes are up and how busy the workers are.
+def sign(state: str) -> str:
+    """Return the CSS class for a server's state. Any state that is not healthy is a fault.
 
-    >>> summary({"n1": {}, "n2": "no answer"}, {"workers": [{"running": 1, "slots": 4}]})
-    '1 of 2 nodes up. 1 worker, 1 of 4 slots in use.'
+    >>> sign("mapping, reducing"), sign("draining, mapping"), sign("draining, lost")
+    ('up', 'paused', 'down')
     """
-    text = f"{len(node_view.answered(statuses))} of {show.number_of(len(statuses), 'node')} up."
-    if report is None:
-        return text
-    in_use = sum(map(servers_view.slots_in_use, report["workers"]))
-    slots = sum(worker["slots"] for worker in report["workers"])
-    workers = show.number_of(len(report["workers"]), "worker")
-    return f"{text} {workers}, {in_use} of {slots} slots in use."
+    others = set(state.split(", ")) - HEALTHY_STATES
+    if not others:
+        return "up"
+    return "paused" if others == {"draining"} else "down"
+
+
+def summary(observation: Observation, config: ClusterConfig) -> str:
+    """Summarize how many servers of each kind are up, and how busy the workers are."""
+    sentences = []
+    if nodes := observation.nodes:
+        sentences.append(f"{_up(len(node_view.answered(nodes)), len(nodes), 'node')}.")
+    if config.masters and observation.masters is not None:
+        sentences.append(f"{_up(len(observation.masters), len(config.masters), 'master')}.")
+    if isinstance(observation.workers, Workers):
+        live = observation.workers.live
+        # A worker that cluster.ini does not list may leave at any time, so it is never missing.
+        names = {worker["name"] for worker in live} | {worker.name for worker in config.workers}
+        in_use = sum(map(servers_view.slots_in_use, live))
+        slots = sum(worker["slots"] for worker in live)
+        sentences.append(
+            f"{_up(len(live), len(names), 'worker')}, {in_use} of {slots} slots in use."
+        )
+    return " ".join(sentences)
+
+
+def _up(count: int, total: int, kind: str) -> str:
+    return f"{count} of {show.number_of(total, kind)} up"

@@ -137,7 +137,7 @@ def pandas_code(record: JobRecord, config_path: Path) -> str:
         written.reads_back()
     except JobError:
         return ""
-    results = f'mapreduce.Cluster("{config_path}").job("{record.name}").results()'
+    results = f"mapreduce.Cluster({str(config_path)!r}).job({record.name!r}).results()"
     if getattr(written, "keys", True):
         return f"{results}.to_pandas()"
     # The output was written without keys, so the keys read back are only positions. Drop them.

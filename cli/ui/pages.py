@@ -21,7 +21,7 @@ from dynamo import keyfiles
 from dynamo.cli.cluster import scoreboard
 from dynamo.cli.health import diagnosis
 from dynamo.cli.health.observation import Observation
-from dynamo.cli.ui import browsing, cluster_page, job_page, step_graph, timeline
+from dynamo.cli.ui import browsing, cluster_page, job_page, job_result, step_graph, timeline
 from dynamo.cli.ui.cached_queries import Answer, JobList, Questions, ask_in_parallel
 from dynamo.cli.views import explanation, job_view, node_view, show, usage_view
 from dynamo.errors import DynamoError
@@ -54,6 +54,7 @@ class Pages:
             "size": show.size,
             "duration": show.duration,
             "moment": show.moment,
+            "sign": cluster_page.sign,
             "usage_cells": usage_view.cells,
             "segment": lambda text: quote(text, safe=""),
         }
@@ -96,7 +97,7 @@ class Pages:
 
     def jobs(self, request: Request) -> Response:
         """Render the job list, newest first, filtered by name and state."""
-        text = request.query_params.get("name", "")
+        text = request.query_params.get("name", "").strip()
         state = request.query_params.get("state", "")
         answer = self._ask.jobs(text, state)
         listing = answer.value or JobList()
@@ -105,6 +106,7 @@ class Pages:
             request,
             "jobs.html",
             answer=answer,
+            problems=diagnosis.problems(self._observe(), self._ask.config),
             jobs=jobs,
             owned=any(job["owner"] for job in jobs),
             more=listing.older,
@@ -117,7 +119,7 @@ class Pages:
     def job(self, request: Request) -> Response:
         """Render a job's page: its steps, attempts, profile, errors, counters and logs."""
         name = request.path_params["name"]
-        task = request.query_params.get("task", "")
+        task = request.query_params.get("task", "").strip().lower()
         answer = self._ask.job(name)
         record = answer.value
         if record is None:
@@ -127,7 +129,9 @@ class Pages:
             lambda: self._ask.spec(record),
             lambda: self._ask.tasks(record),
             lambda: self._ask.logs(record, task),
-            lambda: self._ask.result(record) if record.state is JobState.SUCCEEDED else Answer([]),
+            lambda: (
+                self._ask.result(record) if record.state is JobState.SUCCEEDED else Answer(None)
+            ),
         )
         return self._page(
             request,
@@ -143,6 +147,7 @@ class Pages:
             timeline=timeline.of_run(record, tasks.value or ()),
             logs=logs,
             result=result,
+            output_prefix=job_result.output_prefix(record),
             pandas_code=job_page.pandas_code(record, self._ask.config.path.resolve()),
             task=task,
         )
@@ -187,17 +192,15 @@ class Pages:
 
     # The cluster ---------------------------------------------------------------------------------
 
-    def cluster(self, request: Request) -> Response:
+    def _observe(self) -> Observation:
+        """Return the latest answers of the servers, from which their problems are computed."""
         ask = self._ask
-        config = self._ask.config
-        nodes, board, leaders, workers, gateways, ring, load, quotas = ask_in_parallel(
-            *(ask.nodes, ask.scoreboard, ask.leaders, ask.workers, ask.gateways),
-            *(ask.ring, ask.load, ask.quota_warnings),
+        nodes, leaders, workers, gateways, ring, quotas = ask_in_parallel(
+            ask.nodes, ask.leaders, ask.workers, ask.gateways, ask.ring, ask.quota_warnings
         )
-        statuses = nodes.value or {}
-        silent = node_view.silent(statuses)
-        has_silent_servers = bool(silent) or len(leaders.value or ()) < len(config.masters)
-        observation = Observation(
+        has_silent_nodes = bool(node_view.silent(nodes.value or {}))
+        has_silent_masters = len(leaders.value or ()) < len(ask.config.masters)
+        return Observation(
             nodes=nodes.value,
             ring=ring.error or ring.value,
             unlisted=ask.unlisted(ring.value).value if ring.value else None,
@@ -205,8 +208,17 @@ class Pages:
             masters=leaders.value,
             workers=workers.error or workers.value,
             gateways=gateways.value or (),
-            refusals=(ask.refusals().value or {}) if has_silent_servers else {},
+            refusals=(ask.refusals().value or {}) if has_silent_nodes or has_silent_masters else {},
         )
+
+    def cluster(self, request: Request) -> Response:
+        ask = self._ask
+        config = self._ask.config
+        nodes, board, ring, load = ask_in_parallel(ask.nodes, ask.scoreboard, ask.ring, ask.load)
+        observation = self._observe()
+        statuses = nodes.value or {}
+        if board.error:  # an old report would show the workers as healthy
+            board = board._replace(value=None)
         report = board.value
         chosen = request.query_params.get("node", "")
         return self._page(
@@ -215,19 +227,18 @@ class Pages:
             nodes=nodes,
             scoreboard=board,
             ring=ring,
-            summary=cluster_page.summary(statuses, report) if statuses else "",
+            summary=cluster_page.summary(observation, config),
             problems=diagnosis.problems(observation, config),
             tolerance=diagnosis.tolerance(observation, config),
             details=cluster_page.details(statuses, ring.value),
-            silent=silent,
-            silent_states=cluster_page.SILENT_STATES,
+            silent=node_view.silent(statuses),
             picture=cluster_page.draw_ring(ring.value, chosen) if ring.value else None,
             chosen=chosen,
             load=load,
             tables=[
                 *([cluster_page.nodes(statuses, config)] if statuses else ()),
                 *([scoreboard.workers(report, config)] if report else ()),
-                *([cluster_page.masters(leaders.value, config)] if config.masters else ()),
+                *([cluster_page.masters(observation.masters, config)] if config.masters else ()),
             ],
         )
 
@@ -235,11 +246,18 @@ class Pages:
 
     def data(self, request: Request) -> Response:
         prefix = request.query_params.get("at", "/")
-        answer = self._ask.page(prefix, request.query_params.get("after", ""))
-        above = browsing.folders_above(prefix)
-        warnings = self._ask.quota_warnings().value or ()
+        cursors = request.query_params.getlist("after") or [""]
+        answer = self._ask.page(prefix, cursors[-1])
+        next_after = answer.value.next_after if answer.value else ""
         return self._page(
-            request, "data.html", answer=answer, prefix=prefix, above=above, warnings=warnings
+            request,
+            "data.html",
+            answer=answer,
+            prefix=prefix,
+            after=cursors[-1],
+            page_links=browsing.page_links(prefix, cursors, next_after),
+            above=browsing.folders_above(prefix),
+            warnings=self._ask.quota_warnings().value or (),
         )
 
     def item(self, request: Request) -> Response:

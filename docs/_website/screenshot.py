@@ -18,7 +18,7 @@ WIDTH, HEIGHT = 1100, 1000
 MARGIN = 8
 JOB, VICTIM = "wordcount", "w2"
 DEADLINE_S = 120.0
-HIDDEN = "section:has(> h2 a[href^='/data/item'])"
+HIDDEN = "#result"
 """The CSS selector of the result preview, which is hidden because it shows a temporary path."""
 
 

@@ -5,8 +5,8 @@ from typing import Any
 import msgspec
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from dynamo.cli.ui import browsing
 from dynamo.cli.ui.cached_queries import Answer, search_jobs
+from dynamo.cli.ui.job_result import Result
 from dynamo.cli.ui.pages import Pages
 from dynamo.cli.ui.preview import preview
 from dynamo.config import ClusterConfig
@@ -86,10 +86,9 @@ class Cluster:
     def logs(self, record: JobRecord, task: str) -> Answer[list[Log]]:
         return Answer([Log("1", "map-00000.1", self.log)])
 
-    def result(self, record: JobRecord) -> Answer[list[browsing.Item]]:
-        explained = {"partition": 1, "partitions": 64, "replicas": []}
-        value = browsing.Value(9, 1000.0, preview("part-00000", self.log.encode(), len(self.log)))
-        return Answer([browsing.Item("/out/wc/part-00000", [value], explained, "")])
+    def result(self, record: JobRecord) -> Answer[Result]:
+        content = self.log.encode()
+        return Answer(Result(f"{record.output}/part-00000", preview("", content, len(content))))
 
     def not_known(self) -> Answer[Any]:
         return Answer(None)

@@ -1,16 +1,29 @@
 """Browsing keys, and previews of what users stored."""
 
+import gzip
 import io
 import json
+import lzma
+import random
+from urllib.parse import parse_qs
 
 import pytest
 
 from dynamo import files
 from dynamo.cli.ui import browsing
-from dynamo.cli.ui.preview import PARQUET_BYTES, TEXT_BYTES, Preview, preview, wanted_bytes
+from dynamo.cli.ui.preview import (
+    COMPRESSED_BYTES,
+    PARQUET_BYTES,
+    TEXT_BYTES,
+    Preview,
+    preview,
+    wanted_bytes,
+)
 from dynamo.errors import CorruptData
 from dynamo.store import MemoryStore
 from mapreduce.data import formats
+
+LIMIT = "a preview is limited to 64 KiB"
 
 
 @pytest.fixture
@@ -71,7 +84,6 @@ def test_text_csv_and_json_files_are_previewed() -> None:
     assert shown("a.json", b"{").text == "{"
     assert shown("a", b"").note == "It is empty."
     assert shown("a", b"\x00\xff" * 99).text == ""
-    assert shown("a", b"\xff" * 99).text == ""
 
 
 @pytest.mark.parametrize(
@@ -113,7 +125,7 @@ def test_long_text_preview_is_truncated_at_a_line_boundary() -> None:
     found = shown("a.txt", "é line\n".encode() * TEXT_BYTES)
     assert found.text.endswith("é line\n")
     assert len(found.text) < TEXT_BYTES
-    assert found.note == "The beginning of the file."
+    assert found.note == f"Only the beginning is shown, because {LIMIT}."
     assert shown("a.txt", "é".encode() * TEXT_BYTES).text.startswith("éé")
 
 
@@ -128,4 +140,78 @@ def test_corrupt_file_is_not_shown_as_a_plain_value() -> None:
 
 def test_shortened_table_with_blank_lines_says_that_rows_are_omitted() -> None:
     table = shown("a.csv", b"ann,7\n\n" * 100)
-    assert (len(table.rows), table.note) == (50, "The first 50 lines.")
+    assert (len(table.rows), table.note) == (50, "The first 50 rows.")
+
+
+@pytest.mark.parametrize(
+    ("name", "content", "rows", "note"),
+    [
+        ("a.csv", b"a,b\nc\rd,e\nf,g\n", [["a", "b"], [r"c\rd", "e"], ["f", "g"]], r"such as \r."),
+        ("a.csv", b"caf\xe9,1\n", [[r"caf\xe9", "1"]], r"not UTF-8 are shown as escapes"),
+        ("a.csv", b"a,caf\xe9", [["a", r"caf\xe9"]], r"such as \xe9."),
+        ("a.csv", b'a,b\nc,"d\ne,f\n', (), "row 2 has a quote that does not enclose"),
+        ("a.csv", b"a,b\nc\n", (), "row 2 has 1 field instead of 2"),
+        ("a.csv.gz", b"a,b\n", (), "not compressed with gzip"),
+        ("a", b"a\tb\x0bc\n", [["a", r"b\x0bc"]], r"such as \x0b."),
+        ("a", b"a\0b", (), "zero bytes"),
+    ],
+)
+def test_note_explains_what_is_unusual_in_a_file(name, content, rows, note) -> None:
+    found = shown(name, content)
+    assert found.rows == rows
+    assert note in found.note
+
+
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [
+        ("A.CSV", "é,\ufffd\r\n".encode()),
+        ("a.csv", "é,\ufffd\n".encode("utf-8-sig")),
+        ("a.csv", "é,\ufffd\n".encode("utf-16")),
+        ("a.csv.gz", gzip.compress("é,\ufffd\n".encode())),
+        ("a.xz", lzma.compress("é\t\ufffd\n".encode())),
+    ],
+    ids=["CRLF", "byte-order mark", "UTF-16", "gzip", "xz"],
+)
+def test_valid_table_is_shown_without_a_note(name, content) -> None:
+    assert shown(name, content) == Preview(rows=[["é", "\ufffd"]])
+
+
+@pytest.mark.parametrize(
+    "value", ["x" * 5000, "x" * 2499 + "\n" + "x" * 2500], ids=["line", "lines"]
+)
+@pytest.mark.parametrize("name", ["a.csv", "a.csv.gz"])
+def test_long_rows_are_shown_whole_and_counted(name, value) -> None:
+    content = f'1,"{value}"\n'.encode() * 100
+    table = shown(name, gzip.compress(content) if name.endswith(".gz") else content)
+    assert table.rows == [["1", value]] * 13
+    assert table.note == f"The first 13 rows, because {LIMIT}."
+
+
+def test_row_that_exceeds_the_limit_is_not_shown_as_complete() -> None:
+    found = shown("a.csv", b"a," + b"b" * TEXT_BYTES)
+    assert (found.rows, found.note) == ((), f"Only the beginning is shown, because {LIMIT}.")
+
+
+def test_large_compressed_file_is_previewed_from_its_beginning() -> None:
+    content = b"be\t2\n" * 100 + random.Random(0).randbytes(COMPRESSED_BYTES).hex().encode()
+    table = shown("a.gz", gzip.compress(content, compresslevel=0))
+    assert (table.rows, table.note) == ([["be", "2"]] * 50, "The first 50 rows.")
+
+
+def test_parquet_preview_shortens_only_values_that_exceed_the_limit() -> None:
+    pairs = [("a", "x" * 5000), ("b", "x" * (TEXT_BYTES + 1)), ("c", "")]
+    table = shown("a.parquet", b"".join(block for block, _ in formats.encode("parquet", pairs)))
+    assert table.rows == [["a", "x" * 5000], ["b", "x" * TEXT_BYTES + "…"]]
+    assert table.note.startswith(f"The first 2 rows, because {LIMIT}. A value is shortened")
+
+
+def test_links_of_a_late_page_stay_short_and_lead_back() -> None:
+    cursors = [f"k{number}" for number in range(browsing.MAX_CURSORS)]
+    queries = browsing.page_links("k", cursors, "next")
+    assert {label: parse_qs(query).get("after") for label, query in queries.items()} == {
+        "First page": None,
+        "Previous page": cursors[:-1],
+        "Next page": [*cursors[1:], "next"],
+    }
+    assert browsing.page_links("k", [""], "") == {}

@@ -1,11 +1,15 @@
 """The dashboard's cluster page: load charts, ring picture and summary."""
 
+from pathlib import Path
+
 import pytest
 
+from dynamo.cli.health.observation import Observation, Workers
 from dynamo.cli.store import ring
 from dynamo.cli.ui import cluster_page
 from dynamo.protocol.messages import GetRingReply
 from dynamo.values.ring import claim
+from mapreduce.cluster.launch.loopback import write_config
 
 BUSY = [10, 20, 1.5]
 IDLE = [0, 0, 0.0]
@@ -30,6 +34,17 @@ def test_picture_of_a_large_ring_shows_every_member(node_count: int) -> None:
     assert len({segment.colour for segment in picture.segments}) == node_count
 
 
-def test_summary_counts_all_slots_that_a_task_occupies() -> None:
-    report = {"workers": [{"running": 1, "slots": 8, "claimed": {"slots": 4}}]}
-    assert "4 of 8 slots in use" in cluster_page.summary({"n1": {}}, report)
+def test_summary_counts_absent_servers_and_all_slots_that_a_task_occupies(tmp_path: Path) -> None:
+    busy = {"name": "w1", "running": 1, "slots": 8, "claimed": {"slots": 4}}
+    joined = {"name": "laptop", "running": 0, "slots": 2}
+    observation = Observation(
+        nodes={"n1": {}, "n2": "no answer"}, masters={}, workers=Workers([busy, joined])
+    )
+    assert cluster_page.summary(observation, write_config(tmp_path, nodes=2, workers=2)) == (
+        "1 of 2 nodes up. 0 of 1 master up. 2 of 3 workers up, 4 of 10 slots in use."
+    )
+
+
+@pytest.mark.parametrize("state", ["stopped", "lost", "unfit: disk full", "no member", "waiting"])
+def test_server_that_does_not_work_has_the_sign_of_a_fault(state: str) -> None:
+    assert cluster_page.sign(state) == "down"

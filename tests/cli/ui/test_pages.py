@@ -202,6 +202,22 @@ def test_job_list_hides_succeeded_dataset_actions_behind_a_link(config: ClusterC
     assert name in shown(Cluster(config, record(JobState.FAILED, **action)), "/jobs").text
 
 
+@pytest.mark.parametrize(("text", "matches"), [("wORD", 1), ("%20count.2%20", 1), ("w*d", 0)])
+def test_name_filter_ignores_case_and_has_no_wildcards(
+    config: ClusterConfig, text: str, matches: int
+) -> None:
+    page = shown(Cluster(config, record(name="WordCount.2")), f"/jobs?name={text}").text
+    assert page.count(">WordCount.2<") == matches
+
+
+def test_workers_are_not_shown_as_healthy_while_no_master_answers(config: ClusterConfig) -> None:
+    cluster = Cluster(config, None)
+    cluster.scoreboard = lambda: Answer({"workers": [], "gone": [], "strikes": 2}, "no master")
+    text = shown(cluster, "/cluster").text
+    assert "The master does not answer." in text
+    assert "<th>worker</th>" not in text
+
+
 def test_job_list_shows_the_output_and_the_call_site(config: ClusterConfig) -> None:
     cluster = Cluster(config, record(call_site="<stdin>:12"))
     assert ">output /out/wc<" in shown(cluster, "/jobs").text
