@@ -27,7 +27,6 @@ from dynamo.store import Dropped, Store, drop_ephemeral
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.shuffle.pieces import KEPT_PIECE_TTL_S
 from mapreduce.engine.store_outages import is_full
-from mapreduce.engine.tasks import piece_copies
 
 SLICE_KEYS = 1024
 """The number of keys deleted per call, so that other jobs' requests are served in between."""
@@ -121,10 +120,10 @@ def delete(store: Store, keys: Iterable[str]) -> int:
 
 def delete_listed(store: Store, prefix: str) -> None:
     """List the blocks with `prefix`, and delete them."""
-    if delete(store, piece_copies.listed(store, prefix)):
+    if delete(store, store.list(prefix)):
         # A delete removes only the versions that its coordinator knows, and the coordinator may
         # have missed a write. So delete the remaining keys with the context from a read.
-        for key in piece_copies.listed(store, prefix):
+        for key in store.list(prefix):
             store.delete(key, context=store.get(key).context, durable=False)
             delete(store, [key])
 
