@@ -19,7 +19,7 @@ from zmq.error import ZMQError
 import dynamo.release as release
 from dynamo.errors import UNDECODABLE, Unreachable
 from dynamo.net.identity import ANY_CLUSTER
-from dynamo.net.transport import events, parts
+from dynamo.net.transport import events, parts, tcp
 from dynamo.net.transport.events import Event
 from dynamo.net.transport.sockets import SocketContext, shared
 from dynamo.net.transport.waiting import wait_for
@@ -32,6 +32,8 @@ The time for this many round trips is added to each call's timeout, for TCP's re
 """
 MAX_DELAY_S = 5.0
 """The maximum time that is added to a call's timeout to allow for network latency."""
+COUNT_S = 0.25
+"""How often a slow call asks the kernel whether its bytes are moving."""
 
 
 def no_socket(error: ZMQError) -> Unreachable:
@@ -104,11 +106,7 @@ class Client:
         answer = self._answers[bytes(id)] = AsyncResult()
         try:
             self._send(id, message, part_bytes, limit_s)
-            while not answer.ready():
-                left_s = max(began_at, self._moved_at) + limit_s + self._delay_s - time.monotonic()
-                if left_s <= 0:
-                    raise TimeoutError
-                wait_for(answer, left_s)
+            self._await(answer, began_at, limit_s)
         except TimeoutError:
             raise zerorpc.TimeoutExpired(limit_s, f"calling {method}") from None
         finally:
@@ -126,6 +124,31 @@ class Client:
         self.on_progress = None
         self._reader.kill(block=False)
         self.socket.close()
+
+    def _await(self, answer: AsyncResult, began_at: float, limit_s: float) -> None:
+        """Wait for an answer, and raise `TimeoutError` after `limit_s` without progress.
+
+        The kernel's byte counts show progress too. A message is not split if the connection was
+        fast before, but may be slow now because many hosts send at once.
+        """
+        counted_bytes = 0
+        while not answer.ready():
+            left_s = max(began_at, self._moved_at) + limit_s + self._delay_s - time.monotonic()
+            if left_s <= 0:
+                raise TimeoutError
+            wait_for(answer, min(left_s, COUNT_S))
+            if answer.ready() or len(self._answers) > 1:  # the bytes may be another call's
+                continue
+            moved_bytes = tcp.moved_bytes(self.fd)
+            counted_bytes = counted_bytes or moved_bytes
+            if moved_bytes >= counted_bytes + parts.MIN_PART_BYTES:
+                counted_bytes = moved_bytes
+                self._note_progress()
+
+    def _note_progress(self) -> None:
+        self._moved_at = time.monotonic()
+        if self.on_progress is not None:
+            self.on_progress()
 
     def _learn(self, took_s: float, size_bytes: int) -> None:
         self.pace.took(took_s, size_bytes)
@@ -165,9 +188,7 @@ class Client:
 
     def _on_part(self, event: Event) -> Event | None:
         """Handle a message part or its acknowledgement, and return the answer once complete."""
-        self._moved_at = time.monotonic()
-        if self.on_progress is not None:
-            self.on_progress()
+        self._note_progress()
         with suppress(ValueError, *UNDECODABLE):  # ignore an invalid part; its call will time out
             if event.name == events.PART and (whole := self._assembly.add(*events.part_in(event))):
                 return events.decode(whole)

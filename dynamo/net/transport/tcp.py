@@ -13,6 +13,8 @@ KERNEL_TICK_S = 0.01
 
 _LAST_DATA_RECEIVED = slice(52, 56)
 """The position of `tcpi_last_data_recv`, in milliseconds, in Linux's `struct tcp_info`."""
+_BYTES_ACKED = slice(120, 128)
+_BYTES_RECEIVED = slice(128, 136)
 
 
 def duplicate(fd: int) -> socket.socket:
@@ -45,16 +47,25 @@ def quiet_s(fd: int) -> float:
 
     Only Linux tells, and only for TCP connections.
     """
+    field = _info(fd)[_LAST_DATA_RECEIVED]
+    return int.from_bytes(field, sys.byteorder) / 1000 if field else math.inf
+
+
+def moved_bytes(fd: int) -> int:
+    """Return how many bytes the connection `fd` has carried both ways, or 0 if unknown."""
+    info = _info(fd)
+    return sum(int.from_bytes(info[at], sys.byteorder) for at in (_BYTES_ACKED, _BYTES_RECEIVED))
+
+
+def _info(fd: int) -> bytes:
+    """Return the start of the connection's `struct tcp_info`, or b"" if it has none."""
     if sys.platform != "linux":
-        return math.inf
+        return b""
     try:
         with duplicate(fd) as connection:
-            info = connection.getsockopt(
-                socket.IPPROTO_TCP, socket.TCP_INFO, _LAST_DATA_RECEIVED.stop
-            )
+            return connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_RECEIVED.stop)
     except OSError:
-        return math.inf
-    return int.from_bytes(info[_LAST_DATA_RECEIVED], sys.byteorder) / 1000
+        return b""
 
 
 def keep_alive(connection: socket.socket, timeout_s: float) -> None:

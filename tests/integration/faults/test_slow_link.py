@@ -1,15 +1,18 @@
-"""Runs the README's commands from a laptop that reaches only one host, over a slow link."""
+"""Commands and large values cross slow links."""
 
 import os
 import subprocess
 import sys
 from collections import Counter
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
+from dynamo.net.transport.link import Link
 from tests.integration.namespaces import Network, why_no_namespaces
 from tests.integration.on_hosts import HOSTS, ClusterOnHosts
+from tests.support.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.systems
 
@@ -44,3 +47,22 @@ def test_job_is_submitted_through_a_standby_master_over_a_slow_lossy_link(tmp_pa
         line for part in tmp_path.glob("book/part-*") for line in part.read_text().splitlines()
     ]
     assert {word: int(count) for word, count in map(str.split, lines)} == Counter(words)
+
+
+@pytest.mark.long
+def test_connection_is_kept_if_a_fast_link_suddenly_becomes_slow(tmp_path):
+    """The value travels whole, because the link was fast, and takes longer than the timeout."""
+    if reason := why_no_namespaces():
+        pytest.skip(reason)
+    value = os.urandom(6 << 20)
+    with (
+        Network(["n1", "clients"]) as network,
+        network.entered("clients"),
+        ClusterOnHosts(tmp_path, network, 1, "replicas = 1", ["n1"]) as cluster,
+    ):
+        for _ in range(3):
+            cluster.store.put("key", value)
+        network.limit("n1", 10)
+        with mock.patch.object(Link, "_fail", autospec=True, side_effect=Link._fail) as failure:
+            cluster.store.put("key", value, timeout_s=DEADLINE_S)
+        failure.assert_not_called()
