@@ -6,11 +6,21 @@ import secrets
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.features.report.record import JobRecord
 
-_ACTION = re.compile(r"pipeline-[0-9a-f]{8}")
+_SUFFIX = "[0-9a-f]{8}"
+_ACTION = re.compile(f"pipeline-{_SUFFIX}")
 
 
 def new_name(series: str) -> str:
-    return f"{series[:90]}-{secrets.token_hex(4)}"
+    return prefix_of(series) + secrets.token_hex(4)
+
+
+def prefix_of(series: str) -> str:
+    return f"{series[:90]}-"
+
+
+def is_suffix(text: str) -> bool:
+    """Return whether `text` has the form of the random part of a `new_name`."""
+    return bool(re.fullmatch(_SUFFIX, text))
 
 
 def folder_of(name: str) -> str:

@@ -1,6 +1,7 @@
 """The progress display on stderr while a program waits for a job.
 
-The table lists what each value of `progress` shows, and whether advice on idle slots is printed.
+The table lists what each value of `progress` shows, and whether advice is printed. The advice
+is about idle slots, and about the reason why none of the job's tasks can start.
 
     progress    a terminal          a log                                     advice
     None        bars after 3 s      nothing; as True in `mapreduce cluster`   yes
@@ -28,6 +29,7 @@ from mapreduce.terminal import safe_name
 
 BARS_AFTER_S = 3.0
 LINE_INTERVAL_S = 60.0
+REASON_AFTER_S = 10.0
 
 
 class Display:
@@ -53,7 +55,7 @@ def opened(progress: Progress | bool | None, *, is_inline: bool = False) -> Iter
         yield Display()
     else:
         with contextlib.ExitStack() as ending:
-            yield Display(*_views(progress, is_inline, ending), _Advice())
+            yield Display(*_views(progress, is_inline, ending), _Advice(), _WaitReason())
 
 
 def _views(
@@ -123,6 +125,31 @@ class _Advice:
         if status.advice and not (self._is_given or status.state.ended):
             self._is_given = True
             _advise_once(status.job, status.started_at, status.advice)
+
+
+class _WaitReason:
+    """A progress view that says why a job waits, once no task has run for `REASON_AFTER_S`.
+
+    A changed reason is printed too, but at most once in `LINE_INTERVAL_S`.
+    """
+
+    def __init__(self) -> None:
+        self._due_at = monotonic() + REASON_AFTER_S
+        self._printed = ""
+        self._done = 0
+
+    def __call__(self, status: JobStatus) -> None:
+        now = monotonic()
+        stages = in_progress(status).values()
+        reason = next((reason for stage in stages for reason in stage.waits), "")
+        done = sum(stage.done for stage in stages)
+        if not reason or done != self._done or any(stage.running for stage in stages):
+            self._due_at = max(self._due_at, now + REASON_AFTER_S)
+            self._done = done
+        elif now >= self._due_at and reason != self._printed:
+            self._due_at = now + LINE_INTERVAL_S
+            self._printed = reason
+            _print(f"job {status.job} waits{' ' if reason.startswith('for ') else ': '}{reason}")
 
 
 @functools.lru_cache

@@ -134,6 +134,13 @@ class JobTable(MutableMapping[str, JobRecord]):
             name = name.rpartition(".")[0]
         return self[self._names_by_run[name]] if name else None
 
+    def newest_in_series(self, series: str) -> str | None:
+        """Return the name of the newest job whose name was generated from `series`."""
+        prefix = unnamed.prefix_of(series)
+        names = (name for name in self._entries if name.startswith(prefix))
+        generated = (name for name in names if unnamed.is_suffix(name.removeprefix(prefix)))
+        return max(generated, key=lambda name: self._entries[name].position, default=None)
+
     def page(self, query: JobQuery) -> JobPage:
         """Answer a query. Only a search by name or label has to examine jobs beyond the page."""
         selected = self._select(query)

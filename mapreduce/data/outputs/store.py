@@ -42,6 +42,11 @@ class StoreOutput(Output):
         self._owner = owner
         self._run = run
         self._folder = path.rstrip("/")
+        if not path.startswith("/"):
+            raise JobError(
+                f"the output {path!r} can't name a file in the store, whose paths begin with /; to "
+                "write to a folder that all workers share with you, give file:///ITS/ABSOLUTE/PATH"
+            )
         files.check_path(self._folder)
 
     def __str__(self) -> str:

@@ -60,17 +60,25 @@ def with_error_context(
             error.add_note(context._engine.where(True))
         if isinstance(error, ImportError):
             error.add_note(NO_MODULE)
-        if isinstance(error, FileNotFoundError) and str(error.filename) in context.file_names:
-            error.add_note(
-                f"{str(error.filename)!r} is a side file, which is not in the task's folder: "
-                "mapreduce.context().file(name) is its path"
-            )
-        if is_users:
-            from mapreduce.engine.usercode import package_data  # only errors need it
-
-            if remedy := once.remedy(error) or package_data.remedy(error):
-                error.add_note(remedy)
+        if is_users and (remedy := _remedy(error, context)):
+            error.add_note(remedy)
         raise error
+
+
+def _remedy(error: Exception, context: Context) -> str:
+    from mapreduce.engine.usercode import package_data, surroundings  # only errors need them
+
+    if isinstance(error, FileNotFoundError) and str(error.filename) in context.file_names:
+        return (
+            f"{str(error.filename)!r} is a side file, which is not in the task's folder: "
+            "mapreduce.context().file(name) is its path"
+        )
+    return (
+        once.remedy(error)
+        or package_data.remedy(error)
+        or surroundings.variable_remedy(error)
+        or surroundings.file_remedy(error)
+    )
 
 
 def where_in_batch(

@@ -6,6 +6,7 @@ import re
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
+import msgspec
 import pytest
 
 from mapreduce.engine.processes import inheritance
@@ -92,6 +93,28 @@ def test_progress_false_suppresses_progress_and_advice(shown, stream, monkeypatc
 def test_advice_about_a_job_is_printed_once_across_several_waits(shown):
     said = [shown(io.StringIO, None, 5, "use more tasks") for _ in range(2)]
     assert said == ["idle: use more tasks\n", ""]
+
+
+@pytest.mark.parametrize(
+    ("progress", "running", "expected"),
+    [
+        (None, 0, [(10, "waits: no worker is alive"), (70, "waits for a free slot")]),
+        (None, 1, []),
+        (False, 0, []),
+    ],
+)
+def test_a_log_says_why_no_task_of_a_job_runs(monkeypatch, capsys, progress, running, expected):
+    now = [0]
+    printed = []
+    monkeypatch.setattr(display, "monotonic", lambda: now[0])
+    with display.opened(progress) as tell:
+        for now[0] in range(200):
+            reason = "no worker is alive" if now[0] < 20 else "for a free slot"
+            stage = StageStatus(total=4, running=running, waiting=3, waits={reason: 3})
+            tell(msgspec.structs.replace(status_of("wc", 0, ""), map=stage))
+            if line := capsys.readouterr().err:
+                printed.append((now[0], line.removeprefix("job wc ").strip()))
+    assert printed == expected
 
 
 @pytest.mark.parametrize("bar", [bars.job_bars, lambda: bars.copy_bar("copy")])

@@ -199,7 +199,9 @@ class Queries:
     def _existing_record(self, name: str) -> JobRecord:
         self._dispatcher.find(name)
         if name not in self._records:
-            raise JobError(f"no job {name!r}; `mapreduce jobs` lists all jobs")
+            newest = self._records.newest_in_series(name)
+            meant = f" (did you mean {newest}?)" if newest else ""
+            raise JobError(f"no job {name!r}{meant}; `mapreduce jobs` lists all jobs")
         return self._records[name]
 
     def _wait_a_moment(self) -> None:

@@ -130,23 +130,24 @@ class ExecutableTask:
         context.ending.callback(pipes.close)
         ended = yield from pipes
         stderr.finish()
-        self._check(ended, stderr.tail)
+        self._check(ended, stderr.tail, part)
 
-    def _check(self, ended: Ended, tail: str) -> None:
+    def _check(self, ended: Ended, tail: str, part: FilePart) -> None:
+        program = (f"with the input {part.path!r}, " if part.path else "") + self._description
         errors = f"its stderr ends with\n{tail}" if tail else "it wrote nothing to stderr"
         if ended.status and not grep.found_nothing(self._command.words, ended.status, tail):
             if ended.status == 1 and not tail:
                 errors += " (if a grep in it has found nothing, write `grep ... || [ $? = 1 ]`)"
-            raise ProgramFailed(f"{self._description} {ended}; {errors}", ended.status)
+            raise ProgramFailed(f"{program} {ended}; {errors}", ended.status)
         if grep.dropped_matches(tail):
             raise ProgramFailed(
-                f"{self._description} has dropped matches, because grep takes input with a NUL or "
+                f"{program} has dropped matches, because grep takes input with a NUL or "
                 f"invalid bytes for binary: write `grep -a`; {errors}",
                 ended.status,
             )
         if ended.unread:
             raise ProgramFailed(
-                f"{self._description} {ended} without reading all of its input: let it read to "
+                f"{program} {ended} without reading all of its input: let it read to "
                 f"the end, as in `sh -c 'head -3; cat > /dev/null'`; {errors}",
                 ended.status,
             )

@@ -3,8 +3,10 @@
 import gc
 import io
 import json
+import os
 import platform
 import random
+import re
 import subprocess
 import sys
 import threading
@@ -165,6 +167,41 @@ def test_submitted_job_can_be_awaited_read_and_listed(cluster):
     assert cluster.jobs("st*", state="failed") == []
     with pytest.raises(JobError, match="no job 'nobody'"):
         cluster.job("nobody")
+
+
+def test_the_error_for_a_missing_job_suggests_the_newest_generated_name(cluster):
+    handles = [cluster.submit(Job("long", mapper=Words), "/books") for _ in range(2)]
+    for handle in *handles, submit(cluster, "long-march", Words):
+        handle.wait(DEADLINE_S)
+    with pytest.raises(JobError, match=rf"no job 'long' \(did you mean {handles[1].name}\?\)"):
+        cluster.job("long")
+
+
+def test_the_error_for_a_relative_output_mentions_file_urls(cluster):
+    with pytest.raises(JobError, match=r"the output 'out' .* file:///"):
+        cluster.run(Job("relative", mapper=Words), "/books", output="out")
+
+
+@pytest.mark.parametrize(
+    ("mapper", "remedy"),
+    [
+        (lambda line: os.environ["NO_SUCH_TOKEN"], "env=['NO_SUCH_TOKEN']"),
+        (lambda line: Path("words/stop.txt").read_text(), "files=['words/stop.txt']"),
+        (lambda line: {}["NO_SUCH_TOKEN"], None),
+        (lambda line: Path("/no/such/file").read_text(), None),
+    ],
+)
+def test_a_task_that_lacks_a_variable_or_a_relative_file_names_the_option(cluster, mapper, remedy):
+    with pytest.raises(JobFailed) as raised:
+        cluster.run(Job("lacking", mapper=mapper, max_attempts=1), "/books")
+    last_line = str(raised.value).splitlines()[-1]
+    assert re.findall(r"\b(?:env|files)=\[.*?\]", last_line) == ([remedy] if remedy else [])
+
+
+def test_a_job_file_that_lacks_a_variable_names_the_option():
+    spec = JobSpec(name="lacking", inputs=(), output="/out")
+    with pytest.raises(KeyError, match="--env NO_SUCH_TOKEN"):
+        loading.load(spec, b"import os; os.environ['NO_SUCH_TOKEN']", "run")
 
 
 def test_results_wait_for_the_job_and_outlive_the_cluster_object(ini):

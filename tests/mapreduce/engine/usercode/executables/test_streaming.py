@@ -350,6 +350,12 @@ def test_error_describes_how_the_executable_failed(
     Path("book.txt").write_bytes(b"0123456789\n" * size)
     with pytest.raises(ProgramFailed, match=f"(?s)the mapper .*{message}"):
         run(command, reducers=0, task_per_file=True)
+
+
+def test_a_failed_mapper_names_its_input_file(here: Path) -> None:
+    Path("book.txt").write_text("to be\n")
+    with pytest.raises(ProgramFailed, match=r"with the input '.*book\.txt', the mapper 'false'"):
+        run("false", reducers=0)
     assert not Path("out").exists()
 
 
