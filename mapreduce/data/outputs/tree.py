@@ -14,6 +14,7 @@ written and the backup deleted. So a power failure leaves either the old or the 
 """
 
 import contextlib
+import itertools
 import json
 import logging
 import os
@@ -22,7 +23,7 @@ import re
 import uuid
 from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, BinaryIO
+from typing import Any, BinaryIO, TypeVar
 
 import mapreduce.data.outputs.appends as appends
 import mapreduce.data.outputs.claims as claims
@@ -35,6 +36,8 @@ from mapreduce.data.outputs.parts import Choice, Part, is_main, is_part, made_by
 from mapreduce.errors import JobError, OutputExists
 
 log = logging.getLogger("mapreduce.outputs")
+
+T = TypeVar("T")
 
 MOVES_AT_ONCE = 16
 """The number of parallel moves. At a URL each takes several requests."""
@@ -54,7 +57,7 @@ class TreeOutput(Output):
     """A callback that raises if this master is no longer the leader.
 
     It is called before each change that could harm a later run. A file system has no fencing,
-    so a master that pauses after the check can still make that one change.
+    so a master that pauses after the check can still make the changes that it has begun.
     """
 
     _is_replacing = False
@@ -158,8 +161,7 @@ class TreeOutput(Output):
             if self.file_list:
                 self._write(FILES, [self.file_list])
                 self._sync_if_replacing([""])
-            with ThreadPool(MOVES_AT_ONCE, "commit") as threads:
-                list(threads.map(self._publish, to_move))
+            _in_parallel(self._publish, to_move)
             if merged:
                 self._merge(to_merge, merged)
             self._sync_if_replacing({""}.union(*(folders_around(part.name) for part in to_move)))
@@ -186,15 +188,18 @@ class TreeOutput(Output):
 
     def back_up(self, run: str, old: Sequence[str] | None = None, merged: str = "") -> None:
         backup = _backup(run)
+
+        def set_aside(name: str) -> None:
+            self.check_leader()
+            self.move(name, f"{backup}/{name}")
+
         with self.locked():
             names = self.made() if old is None else made_by_commit(old)
             if self.exists(f"{backup}/{_COMPLETE}") or self.is_replaced_by(run):
                 return
             if not self.has_backup(run):
                 self._write(f"{backup}/{_NAMES}", [json.dumps(names).encode()], backup)
-            for name in names:
-                self.check_leader()
-                self.move(name, f"{backup}/{name}")
+            _for_each_file(set_aside, names)
             with self.create(f"{backup}/{_COMPLETE}") as marker:
                 marker.write(encode_merged(merged))
 
@@ -202,14 +207,17 @@ class TreeOutput(Output):
         backup = _backup(run)
         if not self.has_backup(run):
             return
+
+        def restore(name: str) -> None:
+            if (name in (SUCCESS, FILES) or is_valid(name)) and self.exists(f"{backup}/{name}"):
+                self.check_leader()
+                self.move(f"{backup}/{name}", name)
+
         with self.locked():
             if self.exists(f"{backup}/{_COMPLETE}"):
                 self.remove_files(is_new, decode_merged(self._content(f"{backup}/{_COMPLETE}")))
                 self.remove(f"{backup}/{_COMPLETE}")
-            for name in reversed(json.loads(self._content(f"{backup}/{_NAMES}"))):
-                if (name in (SUCCESS, FILES) or is_valid(name)) and self.exists(f"{backup}/{name}"):
-                    self.check_leader()
-                    self.move(f"{backup}/{name}", name)
+            _for_each_file(restore, reversed(json.loads(self._content(f"{backup}/{_NAMES}"))))
 
     def retract(self, late: Iterable[str] = (), merged: str | None = None) -> None:
         self.remove_files(merged=merged)
@@ -217,9 +225,12 @@ class TreeOutput(Output):
 
     def remove_files(self, is_chosen: Choice = is_part, merged: str | None = None) -> None:
         """Delete the files that a commit creates, `_SUCCESS` first, but keep `_PUBLISHING`."""
-        for name in self.written_by_commit(merged, is_chosen):
+
+        def remove(name: str) -> None:
             self.check_leader()
             self.remove(name)
+
+        _for_each_file(remove, self.written_by_commit(merged, is_chosen))
 
     def drop_backup(self, run: str) -> None:
         self.check_leader()
@@ -300,14 +311,16 @@ class TreeOutput(Output):
             if merged:
                 self.check_leader()
                 self.remove(merged)
-        for part in parts:
-            with contextlib.suppress(Exception):
-                if self.exists(part.name):
-                    self.check_leader()
-                    self.move(part.name, self.written(part))
+        _in_parallel(self._try_to_hide, parts)
         with contextlib.suppress(Exception):
             if self.file_list and not any(self.exists(part.name) for part in parts):
                 self.unmark(FILES)
+
+    def _try_to_hide(self, part: Part) -> None:
+        with contextlib.suppress(Exception):
+            if self.exists(part.name):
+                self.check_leader()
+                self.move(part.name, self.written(part))
 
     def _may_exist(self, name: str) -> bool:
         try:
@@ -355,6 +368,24 @@ def partitions_around(name: str) -> Iterator[str]:
     """
     while "=" in (name := name.rpartition("/")[0]).rpartition("/")[2]:
         yield name
+
+
+def _for_each_file(change: Callable[[str], None], names: Iterable[str]) -> None:
+    """Change files in parallel, except that `_SUCCESS` and `_FILES` keep their place in the order.
+
+    Those two describe the other files, so a crash must not leave them beside the wrong files.
+    """
+    for marker, group in itertools.groupby(names, lambda name: name in (SUCCESS, FILES) and name):
+        if marker:
+            change(marker)
+        else:
+            _in_parallel(change, group)
+
+
+def _in_parallel(function: Callable[[T], None], items: Iterable[T]) -> None:
+    """Call `function` for each item. No call is still running when an error is raised."""
+    with ThreadPool(MOVES_AT_ONCE, "commit") as threads:
+        list(threads.map(function, items))
 
 
 def _backup(run: str) -> str:

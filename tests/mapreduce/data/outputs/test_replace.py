@@ -1,5 +1,6 @@
 """An interrupted replacement leaves either the old output or the new output, and nothing else."""
 
+import threading
 from itertools import count
 
 import pytest
@@ -20,6 +21,7 @@ from tests.mapreduce.data.outputs.places import (
     served_place,
 )
 from tests.support import lengths
+from tests.support.waiting import DEADLINE_S
 
 OLD = {"part-00000": b"o" * 2 * SMALL_BYTES, "part-00002": b"old", "bad-m-00000": b"x"}
 NEW = {"part-00000": b"n" * 2 * SMALL_BYTES, "part-00001": b"new"}
@@ -167,3 +169,22 @@ def test_failed_replacement_keeps_a_link_to_the_output_folder(tmp_path, monkeypa
         job.run(Items(["new"]), output=link, runner="inline")
     assert link.is_symlink()
     assert {path.name: path.read_bytes() for path in link.iterdir()} == before
+
+
+def test_old_parts_move_in_parallel_while_the_output_has_no_success_file(tmp_path, monkeypatch):
+    place = place_of("folder", tmp_path)
+    prepared(place)
+    all_parts_are_moving = threading.Barrier(len(OLD), timeout=DEADLINE_S)
+    move = place.output.move
+
+    def move_together(name, to):
+        if name.rpartition("/")[2] in OLD:
+            all_parts_are_moving.wait()
+            assert not place.output.exists("_SUCCESS")
+        move(name, to)
+
+    monkeypatch.setattr(place.output, "move", move_together)
+    place.output.back_up("run")
+    assert place.visible() == {}
+    place.output.recover("run")
+    assert complete(place) == OLD
