@@ -109,6 +109,7 @@ class Member:
             return command.run(words, is_kept=bool(kept))
 
     def follow(self, interface: str | None) -> int:
+        slurm.discard_input()
         layout = ServerLayout(self._shares(), self._stage("layout"))
         if self._kept and not is_visible(self._kept.lock):
             raise RequestError(

@@ -9,6 +9,7 @@ import re
 import secrets
 import socket
 import subprocess
+import threading
 from collections.abc import Iterable
 from typing import NamedTuple
 
@@ -69,8 +70,22 @@ def memory_variables(reserved_bytes: int) -> dict[str, str]:
     The worker receives the Slurm task's memory minus `reserved_bytes`, but at least half of it.
     """
     own_bytes = granted_memory_bytes()
-    on_host_bytes = max(own_bytes // 2, own_bytes - reserved_bytes) * slurm_tasks_here()
-    return {"SLURM_MEM_PER_NODE": str(on_host_bytes >> 20)} if slurm_cpus() else {}
+    worker_bytes = max(own_bytes // 2, own_bytes - reserved_bytes)
+    return {machine.WORKER_MEMORY: str(worker_bytes)} if slurm_cpus() else {}
+
+
+def discard_input() -> None:
+    """Read and discard standard input in the background.
+
+    srun sends its input to every task, and stops sending as soon as one task does not read.
+    """
+
+    def discard() -> None:
+        with contextlib.suppress(OSError):
+            while os.read(0, 1 << 16):  # `sys.stdin` has a lock, which Python needs at exit
+                pass
+
+    threading.Thread(target=discard, name="stdin", daemon=True).start()
 
 
 def gpu_variables() -> dict[str, str]:

@@ -38,7 +38,8 @@ def task_environment(
     """
     limits = dataclasses.asdict(worker.limits)
     restriction = machine.gpu_restriction()
-    resources = declared(worker, workers or [worker], machine.whole(), gpu_restriction=restriction)
+    whole = machine.whole(memory_bytes=int(os.environ.get(machine.WORKER_MEMORY, 0)))
+    resources = declared(worker, workers or [worker], whole, gpu_restriction=restriction)
     fields = {"worker": worker.name, "slots": worker.slots, **limits, **resources}
     worker_limits = msgspec.convert(fields, WorkerLimits)
     sandbox.check(worker_limits)

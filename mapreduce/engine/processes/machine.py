@@ -14,6 +14,8 @@ from dynamo.system.resources import (
 from mapreduce.engine.processes.worker_limits import WorkerLimits
 from mapreduce.engine.scheduling.resources import Resources
 
+WORKER_MEMORY = "MAPREDUCE_WORKER_MEMORY"
+"""The variable with which `mapreduce cluster` tells a worker its share of memory, in bytes."""
 VISIBLE_DEVICES = "CUDA_VISIBLE_DEVICES"
 _INDEX = re.compile(r"\+?[0-9]+")
 
@@ -68,13 +70,14 @@ def _visible(variable: str, count: int) -> tuple[str, ...]:
     return tuple(devices) if len(set(devices)) == len(devices) else ()
 
 
-def whole(processes: int = 0) -> WorkerLimits:
+def whole(processes: int = 0, memory_bytes: int = 0) -> WorkerLimits:
     """Return worker limits that offer all usable resources, for the local runner.
 
     If the user asks for more `processes` than there are CPUs, the CPU count is raised to match.
+    `memory_bytes`, if given, replaces the memory that the kernel and Slurm allow.
     """
     cpus = max(processes, usable_cpus())
-    memory_bytes = granted_memory_bytes()
+    memory_bytes = memory_bytes or granted_memory_bytes()
     beyond = Resources()
     if _is_in_slurm_job():
         beyond = Resources(max(0, allowed_cpus() - cpus), allowed_memory_bytes() - memory_bytes)

@@ -82,6 +82,12 @@ def test_members_of_a_host_divide_its_gpus_unless_slurm_already_did(monkeypatch,
     assert list(slurm.gpu_variables().values()) == own
 
 
+def test_workers_memory_is_set_without_changing_slurms_variables(monkeypatch):
+    for name, value in {"JOB_ID": "7", "CPUS_ON_NODE": "2", "MEM_PER_CPU": "100"}.items():
+        monkeypatch.setenv(f"SLURM_{name}", value)
+    assert slurm.memory_variables(50 << 20) == {"MAPREDUCE_WORKER_MEMORY": str(150 << 20)}
+
+
 @pytest.mark.parametrize("rank", [0, 1])
 def test_cluster_fails_when_a_member_stops_sending_heartbeats(tmp_path, monkeypatch, rank):
     for name in ("POLL_S", "HEARTBEAT_S", "SILENCE_S"):

@@ -67,6 +67,11 @@ def test_task_that_requests_more_memory_than_its_srun_worker_runs_with_a_warning
 
 
 @pytest.mark.long
+def test_command_reads_all_of_a_large_standard_input(slurm):
+    assert slurm.output("seq 1000000 | srun -N2 mapreduce cluster -- wc -l") == "1000000"
+
+
+@pytest.mark.long
 def test_job_stopped_by_the_slurm_time_limit_cleans_up_and_can_be_rerun(slurm):
     write(slurm.shared, {"job.py": HELD.replace(", overwrite=True", "")})
     job = slurm.output("sbatch --parsable -N2 --wrap 'srun mapreduce cluster -- python job.py'")
