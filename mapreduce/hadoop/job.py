@@ -1,5 +1,6 @@
 """Hadoop's `Job`, which submits and monitors a job, and `JobControl`, for dependent jobs."""
 
+import atexit
 import logging
 import sys
 import threading
@@ -231,9 +232,14 @@ class LocalRun:
             self._run(run)
         else:
             threading.Thread(target=self._run, args=[run], name=f"job {job.name}").start()
-        self._started.wait()
+        try:
+            self._started.wait()
+        except KeyboardInterrupt:
+            self._killed = True
+            raise
         error = self._done.exception() if self._done.done() else None
         if error is not None and (self._status is None or self._is_inline):
+            atexit.unregister(self._log_failure)
             raise error
 
     def status(self) -> JobStatus:
@@ -258,6 +264,7 @@ class LocalRun:
 
     def results(self) -> RunResult:
         self.wait()
+        atexit.unregister(self._log_failure)
         try:
             return self._done.result()
         except KilledLocally:
@@ -272,9 +279,16 @@ class LocalRun:
         try:
             self._done.set_result(run())
         except BaseException as error:
+            if not isinstance(error, KilledLocally):
+                atexit.register(self._log_failure)
             self._done.set_exception(error)
         finally:
             self._started.set()
+
+    def _log_failure(self) -> None:
+        _log.error(
+            "the program has not waited for the job %s: %s", self.name, self._done.exception()
+        )
 
     def _update(self, status: JobStatus) -> None:
         """Record and display the job's status, and abort the job if `kill` was called.
@@ -330,13 +344,25 @@ class JobControl:
     def run(self) -> bool:
         """Run all jobs, and return whether all succeeded.
 
-        If a job fails, the jobs that depend on it are not started.
+        If a job fails, the jobs that depend on it are not started. An exception, such as Ctrl-C,
+        kills the jobs that are running, except those on a cluster.
 
         Raises:
             JobError: The dependencies form a cycle, or include a job that was not added.
                 No job has been started.
         """
         self._check()
+        try:
+            self._run_all()
+        except BaseException:
+            # Python would wait for the threads of these jobs before it exits.
+            for job in (entry.job for entry in self.jobs):
+                if isinstance(job._running, LocalRun) and not job.is_complete():
+                    job.kill_job()
+            raise
+        return not self.get_failed_jobs()
+
+    def _run_all(self) -> None:
         waiting = list(self.jobs)
         running = list[ControlledJob]()
         while waiting or running:
@@ -350,7 +376,6 @@ class JobControl:
                     entry.message = entry.job.failure
             if running:
                 time.sleep(_POLL_S)
-        return not self.get_failed_jobs()
 
     def get_failed_jobs(self) -> list[ControlledJob]:
         """Return the jobs that have failed, including those that depended on a failed job."""

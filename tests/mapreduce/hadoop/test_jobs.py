@@ -3,10 +3,13 @@
 import itertools
 import json
 import re
+import subprocess
+import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
 from enum import Enum
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -611,6 +614,47 @@ def test_killed_local_job_leaves_no_output(book: Path) -> None:
     assert job.status is JobState.KILLED
     assert "kill_job was called" in job.failure
     assert not (book.parent / "out").exists()
+
+
+@pytest.mark.slow
+def test_interrupted_job_control_kills_its_local_jobs(book: Path, monkeypatch) -> None:
+    def interrupt(seconds: float) -> None:
+        raise KeyboardInterrupt
+
+    job = counting(book, mapper=Endless, runner="local", processes=1)
+    control = JobControl()
+    control.add_job(ControlledJob(job))
+    monkeypatch.setattr("mapreduce.hadoop.job.time", SimpleNamespace(sleep=interrupt))
+    with pytest.raises(KeyboardInterrupt):
+        control.run()
+    assert not job.wait_for_completion()
+    assert job.status is JobState.KILLED
+
+
+NOT_WAITING = """
+from mapreduce.hadoop import Job, Mapper
+
+class Divides(Mapper):
+    def setup(self, context):
+        1 // 0
+
+for name, mapper in {"copies": Mapper, "divides": Divides}.items():
+    job = Job(name, configuration={"mapreduce.map.maxattempts": "1"}, processes=1)
+    job.set_mapper_class(mapper)
+    job.add_input_path("book")
+    job.set_output_path(name)
+    job.submit()
+"""
+
+
+@pytest.mark.slow
+def test_jobs_that_nobody_waits_for_write_their_output_or_log_their_error(tmp_path: Path) -> None:
+    (tmp_path / "book").write_text("to be\n")
+    program = [sys.executable, "-c", NOT_WAITING]
+    log = subprocess.run(program, cwd=tmp_path, capture_output=True, text=True, check=True).stderr
+    assert (tmp_path / "copies/part-00000").read_text() == "0\tto be\n"
+    assert re.findall(r"has not waited for the job (\w+)", log) == ["divides"]
+    assert "ZeroDivisionError" in log
 
 
 @pytest.mark.slow
