@@ -29,6 +29,7 @@ __all__ = [
     "check_output_name",
     "holds_output",
     "is_main",
+    "is_remote",
     "merged_name",
     "named_output_of",
     "named_part_name",
@@ -49,21 +50,30 @@ def open_output(
     update: str = "",
     writer: str = "",
     home: Home | None = None,
+    is_intermediate: bool = False,
 ) -> Output:
     """Return the `Output` for an fsspec URL, `keys:PREFIX` or a plain path.
 
     `kind` says whether plain paths are local or in the store. `run` is the run that writes
-    the output, and `owner` the user who owns its job. See `Output` for the other arguments.
+    the output, and `owner` the user who owns its job. `is_intermediate` means that only later
+    steps of the run read the folder. See `Output` for the other arguments.
     """
     check_not_collapsed(path)
-    output = _open(kind, path, store, run, owner)
+    output = _open(kind, path, store, run, owner, is_intermediate)
     output.update = update
     output.writer = writer
     output.home = home or Home()
     return output
 
 
-def _open(kind: Files, path: str, store: Store, run: str, owner: str) -> Output:
+def is_remote(path: str) -> bool:
+    """Return whether a path is a URL other than file://."""
+    return is_url(path) and not path.startswith(_FILE)
+
+
+def _open(
+    kind: Files, path: str, store: Store, run: str, owner: str, is_intermediate: bool
+) -> Output:
     # Imported at first use, because importing fsspec takes longer than a small task.
     if kind == "store" and path.startswith(KEYS):
         from mapreduce.data.outputs.keys import KeysOutput
@@ -73,17 +83,18 @@ def _open(kind: Files, path: str, store: Store, run: str, owner: str) -> Output:
         from mapreduce.data.outputs.store import StoreOutput
 
         return StoreOutput(store, path, run, owner)
-    tree = _open_tree(path)
+    tree = _open_tree(path, is_intermediate)
     if isinstance(store, FencedStore):
         tree.check_leader = store.confirmed_time
     return tree
 
 
-def _open_tree(path: str) -> TreeOutput:
-    if is_url(path) and not path.startswith(_FILE):
+def _open_tree(path: str, is_intermediate: bool) -> TreeOutput:
+    if is_remote(path):
+        from mapreduce.data.outputs.in_place import InPlaceOutput
         from mapreduce.data.outputs.url import UrlOutput
 
-        return UrlOutput(path)
+        return InPlaceOutput(path) if is_intermediate else UrlOutput(path)
     from mapreduce.data.outputs.folder import FolderOutput
 
     return FolderOutput(Path(path.removeprefix(_FILE)))

@@ -282,6 +282,10 @@ class Output(ABC):
     def read_part(self, part: Part) -> Iterator[bytes]:
         """Yield the bytes of a part that has not been committed yet."""
 
+    def read_published(self, part: Part) -> Iterator[bytes]:
+        """Yield the bytes of a part that has been committed as a file of its own."""
+        return self.read(part.name)
+
     @abstractmethod
     def discard(self, part: Part) -> None:
         """Delete a part that will not be committed. It may already be deleted."""

@@ -68,6 +68,8 @@ class Committer:
         elif not subjob.sampling:
             parts = [part for part in subjob.parts() if is_main(part.name)]
             subjob.digests = digests_of(parts, "")
+            if self._run.reads_in_place:
+                subjob.places = {part.name: part.token.decode() for part in parts}
             yield from requests.Publish(subjob, parts, decision.summary)
 
     def conclude(self, end: End) -> Procedure:

@@ -5,7 +5,7 @@ folder of files for later steps, which is deleted when these have finished.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from dynamo.store import Store
 from mapreduce.data import formats, outputs
 from mapreduce.data.inputs import Files, InputSpec, Split
-from mapreduce.data.locations import is_url
+from mapreduce.data.inputs.sources import Extent, InputFile
 from mapreduce.data.outputs import Part
 from mapreduce.data.outputs.parts import final_name, tag_for, tagged
 from mapreduce.data.outputs.updates import KnownFiles
@@ -172,6 +172,24 @@ class Run:
         """Return the output folder of a step."""
         return self.spec.output if step == self.last.step else step_folder(self._work, step)
 
+    @property
+    def reads_in_place(self) -> bool:
+        """Whether the data between steps is at a URL: see `mapreduce.data.outputs.in_place`."""
+        return outputs.is_remote(self._work)
+
+    def files_in_place(self, step: int) -> dict[str, list[InputFile]]:
+        """Return the files of earlier steps that a step reads in place, by folder."""
+        writers = self.plan.needs(step) if self.reads_in_place else ()
+        return {self.folder(writer): list(self._files_of(writer)) for writer in writers}
+
+    def _files_of(self, step: int) -> Iterator[InputFile]:
+        subjob = self._steps[step]
+        assert subjob.result
+        for name, size_bytes in sorted(subjob.result.sizes.items()):
+            extents = (Extent(0, size_bytes),) if size_bytes else ()
+            # Tasks verify the content against its digests, so they need no version.
+            yield InputFile(f"{self.folder(step)}/{subjob.places[name]}", name, "", extents)
+
     def inputs(self, step: int) -> tuple[InputSpec, ...]:
         return self.plan.inputs(step, self.folder)
 
@@ -241,10 +259,14 @@ class Run:
             partitions=subjob.layout.partitions,
             salts=subjob.layout.salts,
             broadcast=tuple(
-                (self.folder(sent), self._steps[sent].digests if is_url(self._work) else {})
+                (self.folder(sent), self._digests_by_place(sent))
                 for sent in self.spec.steps[step].broadcast
             ),
         )
+
+    def _digests_by_place(self, step: int) -> dict[str, bytes]:
+        subjob = self._steps[step]
+        return {place: subjob.digests[name] for name, place in subjob.places.items()}
 
     def task_spec(self, attempt: AttemptId, failures: int = 0) -> TaskSpec:
         """Return an attempt's spec. `failures` is the number of earlier failures of its task."""
@@ -252,7 +274,7 @@ class Run:
         task = subjob.task_spec(attempt, failures)
         if not isinstance(task, MapTask):
             return task
-        digests = self._digests_for(subjob.step, task.split) if is_url(self._work) else {}
+        digests = self._digests_for(subjob.step, task.split) if self.reads_in_place else {}
         return replace(task, limit=self._records_left(subjob, task.split), digests=digests)
 
     def _digests_for(self, step: int, split: Split) -> dict[str, bytes]:
@@ -356,7 +378,14 @@ class Run:
         path = folder or self.spec.output
         owner = self.spec.owner
         return outputs.open_output(
-            self.files, path, store, self.id, owner, update=self.update, writer=self.writer
+            self.files,
+            path,
+            store,
+            self.id,
+            owner,
+            update=self.update,
+            writer=self.writer,
+            is_intermediate=path.startswith(f"{self._work}/"),
         )
 
     def published(self, parts: Iterable[Part]) -> list[Part]:

@@ -120,6 +120,8 @@ class Subjob:
         """False once this leader starts deleting the pieces or intermediate files, respectively."""
         self.digests: dict[str, bytes] = {}
         """The digests of the pickled files that this leader has published, by name."""
+        self.places: dict[str, str] = {}
+        """If later steps read the parts in place, their paths in the step's folder, by name."""
         self.parts_won = 0
         """An upper bound on `len(self.parts())`, which is slower to compute."""
         self.hook_notes: Callable[[Subjob], Iterable[Note]] = lambda subjob: ()

@@ -82,7 +82,7 @@ def open_attempt(
         store = environment.store
         home = Home(lambda: home_nodes.near(store, subjob.sites))
 
-        def opened(path: str) -> outputs.Output:
+        def opened(path: str, *, is_intermediate: bool = False) -> outputs.Output:
             return outputs.open_output(
                 files,
                 path,
@@ -91,9 +91,10 @@ def open_attempt(
                 update=subjob.update,
                 writer=subjob.writer,
                 home=home,
+                is_intermediate=is_intermediate,
             )
 
-        folder = named = opened(paths[0])
+        folder = named = opened(paths[0], is_intermediate=not subjob.is_last_step)
         if subjob.spec.outputs and paths[1] != paths[0]:
             named = opened(paths[1])
         with AttemptOutput(

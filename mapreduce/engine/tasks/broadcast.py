@@ -11,6 +11,7 @@ import itertools
 import math
 import os
 import pickle
+import posixpath
 import tempfile
 import weakref
 from collections import defaultdict
@@ -209,7 +210,10 @@ def _batches(
     else:
         folder = anchored(folder, environment.folder)
     output = outputs.open_output(environment.files, folder, environment.store)
-    for name in sorted(digests or filter(outputs.is_main, output.names())):
+    names = sorted(digests or filter(outputs.is_main, output.names()), key=posixpath.basename)
+    if not names:  # even a step without results writes a file
+        raise OutputChanged(folder)
+    for name in names:
         blocks = _read(output, name)
         if digests:
             blocks = Verifier(f"{folder}/{name}", digests[name]).whole(blocks)

@@ -101,7 +101,7 @@ class LocalCache:
             folder = folder_of(self._store, self._run, finished.attempt, part)
             is_visible = finished.is_published and is_main(part.name)
             yield from filter(
-                None, folder.read(part.name) if is_visible else folder.read_part(part)
+                None, folder.read_published(part) if is_visible else folder.read_part(part)
             )
 
     def read_record(self, key: str) -> bytes | None:
