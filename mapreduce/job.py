@@ -56,7 +56,7 @@ from mapreduce.features.checks import check_spec
 from mapreduce.features.environments import masking, variables
 from mapreduce.features.environments import requirements as requirements_file
 from mapreduce.runners import dispatch, result_inputs
-from mapreduce.runners.result import Progress, RunResult, warn_of_modules
+from mapreduce.runners.result import OutputKind, Progress, RunResult, warn_of_modules
 
 if TYPE_CHECKING:
     from mapreduce.runners.cluster.client import Cluster
@@ -149,6 +149,9 @@ class Job:
         >>> list(job.run(Items(["to be or", "not to be"])))
         [('be', 2), ('not', 1), ('or', 1), ('to', 2)]
     """
+
+    _temporary_output: OutputKind = "result"
+    """Who reads the output of a run for which the user has named no folder."""
 
     def __init__(
         self,
@@ -361,7 +364,13 @@ class Job:
                 streaming.check_installed(self.steps, spec.files)
                 program = self._program(inputs)
                 result = dispatch.run_with(
-                    runner, spec, code, progress, processes=processes, program=program
+                    runner,
+                    spec,
+                    code,
+                    progress,
+                    processes=processes,
+                    program=program,
+                    output_kind="named" if temp_folder is None else self._temporary_output,
                 )
         except BaseException as error:
             if isinstance(error, InputMissing) and any(error.path in paths for paths in lists):

@@ -13,7 +13,7 @@ from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.errors import JobError
 from mapreduce.runners import display
 from mapreduce.runners.local import pipes
-from mapreduce.runners.result import Progress, RunResult
+from mapreduce.runners.result import OutputKind, Progress, RunResult
 
 
 def run_with(
@@ -27,6 +27,7 @@ def run_with(
     limit: int | None = None,
     master: str | None = None,
     settings: Mapping[str, str] | None = None,
+    output_kind: OutputKind = "named",
 ) -> RunResult:
     """Import the chosen runner, and run the job with the options that this runner takes.
 
@@ -57,7 +58,9 @@ def run_with(
         if runner == "spark":
             from mapreduce.runners.spark import runner as spark
 
-            return spark.run(spec, code, master=master, settings=settings, progress=on_status)
+            return spark.run(
+                spec, code, output_kind, master=master, settings=settings, progress=on_status
+            )
         from mapreduce.runners.local import runner as local
 
         return local.run(spec, code, processes=processes, progress=on_status, program=program)

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextvars import ContextVar
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, overload
+from typing import TYPE_CHECKING, Any, Literal, overload
 
 import msgspec
 
@@ -40,6 +40,10 @@ FILES_SHOWN = 3
 ROWS_SHOWN = 10
 ROW_CHARACTERS = 200
 """The length at which `repr(result)` truncates each pair."""
+
+OutputKind = Literal["named", "result", "persisted"]
+"""What a job's output is: a folder that the user has named, a temporary folder that the program
+reads, or a temporary folder that later jobs read."""
 
 Progress = Callable[[JobStatus], None]
 """A callback that receives a job's status repeatedly while it runs, and once at its end."""

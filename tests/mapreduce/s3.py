@@ -38,6 +38,7 @@ def _bucket() -> str:
         AWS_ACCESS_KEY_ID="anybody",
         AWS_SECRET_ACCESS_KEY="anything",
         AWS_DEFAULT_REGION="us-east-1",
+        AWS_EC2_METADATA_DISABLED="true",
     )
     fsspec.filesystem("s3").mkdir("books")
     return "books"

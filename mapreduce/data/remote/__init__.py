@@ -21,16 +21,20 @@ The import is slow, so other modules import this package only when they meet a U
 import contextlib
 import functools
 import os
-from collections.abc import Iterator
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, cast
 
 from fsspec import get_filesystem_class
 from fsspec.archive import AbstractArchiveFileSystem
+from fsspec.asyn import get_loop
 from fsspec.core import url_to_fs
 from fsspec.implementations.local import LocalFileSystem
 
 from dynamo import passwords
 from dynamo.errors import DynamoError
+from dynamo.system.threads import call_here
 from mapreduce.data.locations import links
 from mapreduce.data.refusals import is_refusal
 from mapreduce.data.remote.buckets import has_buckets as has_buckets
@@ -145,6 +149,23 @@ def url_of(url: str, path: str) -> str:
     if path.startswith("/") and get_filesystem_class(scheme)._get_kwargs_from_urls(head):
         path = location.partition("/")[0] + path  # the URL names a server
     return "::".join([path if "://" in path else f"{scheme}://{path}", *rest])
+
+
+def delete_folder(url: str) -> None:
+    """Delete a folder and everything in it. This also works while the program exits."""
+    if not threading.main_thread().is_alive():
+        # asyncio looks up host names in a thread pool, and Python's pools now refuse work.
+        get_loop().set_default_executor(_NoThreads())
+    with job_errors(url, "deleted"):
+        fs, path = opened(url, refresh=True)
+        fs.rm(path, recursive=True)
+
+
+class _NoThreads(ThreadPoolExecutor):
+    """An executor that makes each call at once. asyncio accepts only this base class."""
+
+    def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
+        return call_here(functools.partial(function, *args, **kwargs))
 
 
 def is_http(fs: FileSystem) -> bool:

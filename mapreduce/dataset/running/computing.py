@@ -36,6 +36,7 @@ def persisted(last: Node, options: actions.Options) -> Source:
     actions.check_has_inputs(last)
     taking.check_columns(last, options)
     job.needs_folder = True
+    job._temporary_output = "persisted"
     with job.with_types((), None, how) as job:
         result = job.run(**how)
     report(result)

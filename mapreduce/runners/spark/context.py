@@ -13,8 +13,9 @@ import threading
 import warnings
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
+import mapreduce.runners.spark.masters as masters
 from dynamo.system.resources import usable_cpus
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import JobError
@@ -45,6 +46,8 @@ _ONLY_OURS_OF_STEPS = {
 _LOGGING = f"-Dlog4j2.configurationFile={Path(__file__).with_name('log4j2.properties')}"
 _QUICK_COMPILER = "-XX:TieredStopAtLevel=1"
 """Turns off Java's optimizing compiler, which costs more than it saves as tasks run in Python."""
+_MAX_RECORD_BYTES = 2_000_000_000
+"""PySpark can't send a record of 2 GiB."""
 _OWN_PROCESSES = "MAPREDUCE_SPARK_TASKS"
 DEFAULTS = JobSpec(name="", inputs=(), output="")
 _LOCAL = re.compile(r"local(\[([^],]+)(, *(\d+))?\])?")
@@ -103,7 +106,7 @@ def opened(spec: JobSpec, master: str | None, settings: Settings) -> "Iterator[S
         check_agrees(spec, running.getConf())
         yield running
         return
-    with _java_options(), _interrupts_kept(), warnings.catch_warnings():
+    with _interrupts_kept(), warnings.catch_warnings():
         warnings.simplefilter("ignore", FutureWarning)  # PySpark's, about the version of pandas
         context = _started(spec, master, settings)
     try:
@@ -171,21 +174,45 @@ def _java_options() -> Iterator[None]:
         del os.environ["SPARK_SUBMIT_OPTS"]
 
 
-def _started(spec: JobSpec, master: str | None, settings: Settings) -> "SparkContext":
+def setting(name: str) -> str:
+    """Return a setting of the program's session or context, or else of Spark's configuration."""
+    _check_installed()
+    _check_not_connect(None, {})
     from pyspark import SparkConf, SparkContext
+    from pyspark.sql import SparkSession
+
+    with _context_lock:
+        if running := SparkContext._active_spark_context:
+            session = SparkSession._instantiatedSession
+            is_current = session is not None and session.sparkContext is running
+            conf: Any = session.conf if session and is_current else running.getConf()
+        else:
+            _start_java(SparkConf(loadDefaults=False))
+            conf = SparkConf()
+        return str(conf.get(name, ""))
+
+
+def _start_java(requested: "SparkConf") -> None:
+    """Start the JVM, which reads Spark's own configuration, unless it is running."""
+    from pyspark import SparkContext
     from pyspark.errors import PySparkRuntimeError
+
+    # Workers need this package, which the first python3 on the PATH may not have.
+    os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
+    try:
+        with _java_options():
+            SparkContext._ensure_initialized(conf=requested)
+    except PySparkRuntimeError as error:
+        raise JobError(_no_java()) from error
+
+
+def _started(spec: JobSpec, master: str | None, settings: Settings) -> "SparkContext":
+    from pyspark import SparkConf
 
     requested = SparkConf().setAppName(spec.name).setAll(list(settings.items()))
     if master:
         requested.setMaster(master)
-    # Workers need this package, which the first python3 on the PATH may not have.
-    os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
-    try:
-        SparkContext._ensure_initialized(
-            conf=requested
-        )  # starts Java, which reads Spark's own files
-    except PySparkRuntimeError as error:
-        raise JobError(_no_java()) from error
+    _start_java(requested)
     conf = SparkConf().setAll(requested.getAll())
     local = _LOCAL.fullmatch(conf.get("spark.master", ""))
     for name, value in _defaults(spec, is_local=bool(local)).items():
@@ -195,7 +222,7 @@ def _started(spec: JobSpec, master: str | None, settings: Settings) -> "SparkCon
     if local and not local[4]:  # Without an attempt count in the URL, Spark never retries.
         conf.setMaster(f"local[{local[2] or 1},{conf.get('spark.task.maxFailures')}]")
     _check_cores(conf)
-    return SparkContext(conf=conf)
+    return masters.connected(conf)
 
 
 def _stop(context: "SparkContext") -> None:
@@ -245,6 +272,12 @@ def _check_cores(conf: "SparkConf") -> None:
             f"each task asks for {cpus} CPUs, but Spark's executors have {cores}: ask for less, or "
             f"set {'the master local[N]' if local else 'spark.executor.cores'}"
         )
+
+
+def max_result_bytes(spark: "SparkContext") -> int:
+    """Return the size of the largest result that a task can return to the driver."""
+    configured = int(spark._jsc.sc().conf().getSizeAsBytes("spark.driver.maxResultSize", "1g"))
+    return min(configured or _MAX_RECORD_BYTES, _MAX_RECORD_BYTES)
 
 
 def speculates(conf: "SparkConf") -> bool:

@@ -6,7 +6,10 @@ Spark schedules and retries tasks, starts backups, and shuffles (see `scheduler`
 """
 
 import contextlib
+import gc
 import hashlib
+import itertools
+import re
 import shutil
 import tempfile
 import time
@@ -19,11 +22,12 @@ from typing import TYPE_CHECKING
 import msgspec
 
 import mapreduce.runners.spark.context as spark_context
+import mapreduce.runners.spark.scratch as spark_scratch
 import mapreduce.runners.spark.tasks as spark_tasks
 from dynamo.store import MemoryStore
 from dynamo.system import atomic, lookup
 from dynamo.system.interrupts import OneLineInterrupt
-from mapreduce.data.locations import is_url
+from mapreduce.data.outputs import is_remote
 from mapreduce.data.outputs.parts import tag_for
 from mapreduce.data.outputs.tree import temporary_folder
 from mapreduce.engine.plan import store_keys
@@ -33,20 +37,26 @@ from mapreduce.engine.scheduling.events import AttemptId, AttemptWon, TaskId, Ti
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.features.outcomes import FullResult
 from mapreduce.runners.driver import Driver
-from mapreduce.runners.result import Progress, RunResult
+from mapreduce.runners.result import OutputKind, Progress, RunResult
 from mapreduce.runners.spark.context import in_own_processes
+from mapreduce.runners.spark.jobs import SparkJob, explained
+from mapreduce.runners.spark.local_folders import SCRATCH, TOO_LARGE, LocalOutput, Refused
 from mapreduce.runners.spark.rejects import RejectWatch
-from mapreduce.runners.spark.scheduler import SparkJob, SparkScheduler, explained
+from mapreduce.runners.spark.scheduler import SparkScheduler
 from mapreduce.runners.spark.stages import SparkStages
-from mapreduce.runners.spark.tasks import Common, Ended, Record
+from mapreduce.runners.spark.tasks import MARK, Common, Ended, Record
 
 if TYPE_CHECKING:
     from pyspark import RDD, SparkContext
+
+_OVER_LIMIT = re.compile(r"spark\.driver\.maxResultSize|java\.lang\.OutOfMemoryError")
+"""Matches Spark's errors for results that exceed its limit, or Java's memory before that."""
 
 
 def run(
     spec: JobSpec,
     code: bytes,
+    output_kind: OutputKind = "named",
     *,
     master: str | None = None,
     settings: Mapping[str, str] | None = None,
@@ -54,13 +64,23 @@ def run(
 ) -> RunResult:
     """Run a job on Spark. `master` and `settings` are those of `spark_context.opened`.
 
+    A temporary output is in TMPDIR, and is replaced by a folder in the scratch location if Spark's
+    configuration names one.
+
     Raises `JobError` before anything is changed, and `JobFailed` with the traceback of user code.
     """
     spark_context.check(spec)
+    if output_kind != "named" and (scratch := spark_context.setting(SCRATCH)):
+        spec = msgspec.structs.replace(spec, output=spark_scratch.new_folder(scratch))
+        result = run(spec, code, master=master, settings=settings, progress=progress)
+        spark_scratch.delete_with(result, spec.output)
+        # fsspec's exceptions leave cycles that refer to our callers' frames, and so to the result.
+        gc.collect()
+        return result
     with (
         OneLineInterrupt(),
         tempfile.TemporaryDirectory(prefix="mapreduce-") as folder,
-        SparkDriver(spec, code, Path(folder), progress) as driver,
+        SparkDriver(spec, code, Path(folder), output_kind, progress) as driver,
         driver.keep_work_on_error(),
         spark_context.taking_turns(),
         _opened(driver, master, settings or {}) as spark,
@@ -97,11 +117,19 @@ class SparkDriver(Driver):
     """Drives one run on Spark. Data between steps is kept in a temporary folder in the output."""
 
     def __init__(
-        self, spec: JobSpec, code: bytes, scratch: Path, progress: Progress | None
+        self,
+        spec: JobSpec,
+        code: bytes,
+        scratch: Path,
+        output_kind: OutputKind,
+        progress: Progress | None,
     ) -> None:
         self._id = f"{spec.name}-{uuid.uuid4().hex[:8]}"
         temporary = temporary_folder(self._id if spec.updates_table else "")
-        self._folder = f"{spec.output.rstrip('/')}/{temporary}/{tag_for(self._id)}"
+        output = spec.output.removeprefix("file://").rstrip("/")
+        self._folder = f"{output}/{temporary}/{tag_for(self._id)}"
+        self._output_kind = output_kind
+        self._spark_jobs = itertools.count(1)
         self._scheduler = scheduler = SparkScheduler()
         super().__init__(
             spec,
@@ -124,15 +152,16 @@ class SparkDriver(Driver):
         subjob = SubjobSpec(name=name, run=self._id, spec=self._sent(spark), code=self._code)
         ask = partial(spark_tasks.has_async_mapper, Common(subjob, {}, str(Path.cwd())))
         task_spec = Task(attempt=AttemptId(TaskId(name, "map", 0), 1))
+        answers = in_own_processes(spark.parallelize([task_spec], 1).map(ask), self.spec)
+        stages = self._new_stages(spark, "mappers", 1)
         try:
-            answers = spark.parallelize([task_spec], 1).map(ask)
-            return any(in_own_processes(answers, self.spec).collect())
+            return any(SparkJob(spark, self.spec.name, stages, answers.collect).results())
         except Exception as error:
             raise JobFailed(self.spec.name, "failed", explained(error)) from None
 
     def run_on(self, spark: "SparkContext") -> None:
         """Run the job to its end. Afterwards no attempt is running."""
-        output = self._local_folder()
+        output = self._local_output(spark)
         self._scheduler.launch = partial(self._launch, spark, output, self._sent(spark))
         self.run_errand = partial(self._run_errand, spark, output)
         if self.spec.max_rejects is not None:
@@ -146,37 +175,52 @@ class SparkDriver(Driver):
             self._scheduler.cancel()
 
     def _run_errand(
-        self, spark: "SparkContext", output: str, subjob: SubjobSpec, tasks: Sequence[Task]
+        self, spark: "SparkContext", output: LocalOutput, subjob: SubjobSpec, tasks: Sequence[Task]
     ) -> list[FullResult]:
         # Auxiliary tasks on Spark load no user code, so they need no side files or modules.
         spec = msgspec.structs.replace(subjob.spec, files=(), modules=())
+        output = output._replace(max_returned_bytes=0)  # these tasks also read from the output
         common = Common(msgspec.structs.replace(subjob, spec=spec), {}, str(Path.cwd()), output)
-        stages = SparkStages(spark, f"{self._id}.{subjob.name}", len(tasks), 0)
+        stages = self._new_stages(spark, subjob.name, len(tasks))
         results = spark.parallelize(tasks, len(tasks)).map(partial(spark_tasks.run_alone, common))
-        results = in_own_processes(results, spec)
-
-        def compute() -> list[Ended]:
-            spark.setJobGroup(stages.group, spec.name, interruptOnCancel=True)
-            ended: list[Ended] = results.collect()
-            return ended
-
-        job = SparkJob(spark, stages, compute)
+        collect = partial(self._collect, in_own_processes(results, spec), common.output)
         try:
-            return [ended.result for ended in job.future.result()]
+            return [ended.result for ended in SparkJob(spark, spec.name, stages, collect).results()]
         except Exception as error:
             raise JobError(explained(error)) from None
-        finally:
-            job.settle()
 
-    def _local_folder(self) -> str:
-        """Create and return the run's temporary folder, or return "" if the output is a URL.
+    def _new_stages(
+        self, spark: "SparkContext", name: str, maps: int, reduces: int = 0
+    ) -> SparkStages:
+        return SparkStages(spark, f"{self._id}.{name}.{next(self._spark_jobs)}", maps, reduces)
 
-        Tasks look for this folder to check that they share the driver's file system.
-        """
-        if is_url(self._folder):
-            return ""
+    def _local_output(self, spark: "SparkContext") -> LocalOutput:
+        """Create the run's temporary folder, by which tasks tell whether they share this disk."""
+        if is_remote(self._folder):
+            return LocalOutput()
         Path(self._folder).mkdir(parents=True)
-        return self._folder
+        may_return = self._output_kind == "result" and len(self.spec.steps) == 1
+        return LocalOutput(
+            self._folder,
+            is_in_tmpdir=self._output_kind != "named",
+            max_returned_bytes=spark_context.max_result_bytes(spark) if may_return else 0,
+        )
+
+    def _collect(self, results: "RDD[Ended]", output: LocalOutput) -> list[Ended]:
+        """Run the tasks, and write the files that they return. Raise `Refused` if one was."""
+        try:
+            ended: list[Ended] = results.collect()
+        except Exception as error:
+            text = str(error)
+            if output.max_returned_bytes and MARK not in text and _OVER_LIMIT.search(text):
+                raise Refused(f"{TOO_LARGE} ({explained(error)})") from None
+            raise
+        if refusal := next((task.refusal for task in ended if task.refusal), ""):
+            raise Refused(refusal)
+        for task in ended:
+            for name, content in task.files.items():
+                Path(self.spec.output, name).write_bytes(content)
+        return [task._replace(files={}) for task in ended]
 
     def _sent(self, spark: "SparkContext") -> JobSpec:
         """Send side files and modules to all executors, and return a spec with their new names."""
@@ -193,19 +237,19 @@ class SparkDriver(Driver):
     def _launch(
         self,
         spark: "SparkContext",
-        output: str,
+        output: LocalOutput,
         spec: JobSpec,
         name: str,
         reused: Sequence[AttemptWon],
-    ) -> SparkJob:
+    ) -> SparkJob[Ended]:
         """Start the map and reduce tasks of a subjob, unless all are `reused`."""
         subjob = self.run.subjobs[name]
         maps = len(subjob.layout.splits)
-        stages = SparkStages(spark, f"{self._id}.{name}", maps, subjob.reducers)
+        stages = self._new_stages(spark, name, maps, subjob.reducers)
         if reused:
             now = time.time()
-            done = [Ended(AttemptId(won.attempt.task, 1), won.result, now, {}) for won in reused]
-            return SparkJob(spark, stages, lambda: done)
+            done = [Ended(AttemptId(won.attempt.task, 1), won.result, now) for won in reused]
+            return SparkJob(spark, spec.name, stages, lambda: done)
         sampled_step = spec.first_pass(subjob.step)
         points_key = store_keys.split_points(self.run.id, sampled_step)
         points = self._store.get(points_key).values
@@ -235,16 +279,15 @@ class SparkDriver(Driver):
         results = in_own_processes(results, spec)
 
         def compute() -> list[Ended]:
-            spark.setJobGroup(stages.group, spec.name, interruptOnCancel=True)
             try:
-                ended: list[Ended] = results.collect()
+                ended = self._collect(results, output)
             finally:
                 shared.unpersist()
             for computed in (data for task in ended for data in task.split_points.values()):
                 self._store.put(points_key, computed)
             return ended
 
-        return SparkJob(spark, stages, compute)
+        return SparkJob(spark, spec.name, stages, compute)
 
 
 def _add_file(spark: "SparkContext", path: Path) -> str:

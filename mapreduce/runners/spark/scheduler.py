@@ -1,83 +1,47 @@
 """Adapts Spark to our scheduler interface, so that Spark assigns and retries a subjob's tasks."""
 
-import contextlib
-import re
-import time
 from collections import Counter
 from collections.abc import Callable, Sequence
-from concurrent.futures import FIRST_COMPLETED, Future, wait
-from typing import TYPE_CHECKING, Any
+from concurrent.futures import FIRST_COMPLETED, wait
+from typing import Any
 
-from dynamo.system.threads import ThreadPool
 from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.events import Geography, JobState
 from mapreduce.engine.scheduling.status import JobStatus, TaskStatus
 from mapreduce.features.outcomes import FullResult
+from mapreduce.runners.spark.jobs import POLL_S, SparkJob, explained, warn
 from mapreduce.runners.spark.rejects import RejectWatch
-from mapreduce.runners.spark.stages import SparkStages
-from mapreduce.runners.spark.tasks import MARK, Ended
+from mapreduce.runners.spark.tasks import Ended
 
-if TYPE_CHECKING:
-    from pyspark import SparkContext
-
-_LOOK_S = 0.2
-"""The interval at which Spark is polled for progress."""
-_SETTLE_S = 10.0
-"""How long to wait for attempts that Spark has killed."""
-
-
-class SparkJob:
-    """A subjob that runs on Spark.
-
-    `compute` runs the tasks in a background thread, so that the calling thread can report
-    progress and be interrupted.
-    """
-
-    def __init__(
-        self,
-        spark: "SparkContext",
-        stages: SparkStages,
-        compute: Callable[[], list[Ended]],
-    ) -> None:
-        self._spark = spark
-        self.stages = stages
-        thread = ThreadPool(1, "spark")
-        self.future: Future[list[Ended]] = thread.submit(compute)
-        thread.shutdown(wait=False)
-        self.ended: list[Ended] = []
-        """The results of all tasks in order. The list is empty until all have succeeded."""
-
-    def settle(self) -> None:
-        """Cancel unfinished tasks, and wait up to `_SETTLE_S` until no attempt is running.
-
-        An attempt that Spark has killed could otherwise still write to the output.
-        """
-        from py4j.protocol import Py4JError
-
-        with contextlib.suppress(OSError, Py4JError):  # Java has ended
-            while not self.future.done():
-                self._spark.cancelJobGroup(self.stages.group)
-                wait([self.future], _LOOK_S)
-            deadline = time.monotonic() + _SETTLE_S
-            while not self.stages.is_quiet() and time.monotonic() < deadline:
-                time.sleep(_LOOK_S / 10)
+_OTHER_OUTPUT = "Spark has repeated a map task, which then wrote other output than before"
 
 
 class SparkScheduler:
-    """A `TaskScheduler` that runs each subjob as a Spark job. Set `launch` before use."""
+    """A `TaskScheduler` that runs each subjob as a Spark job. Set `launch` before use.
 
-    launch: Callable[[str, Sequence[events.AttemptWon]], SparkJob]
+    If reduce tasks have read different outputs of one map task, rows may be lost or doubled. The
+    whole subjob then runs again, in a new *round*.
+    """
+
+    launch: Callable[[str, Sequence[events.AttemptWon]], SparkJob[Ended]]
     """Starts a subjob, given its name and its reused tasks, which must be all tasks or none."""
 
     def __init__(self) -> None:
-        self._jobs: dict[str, SparkJob] = {}
-        self._running: dict[str, SparkJob] = {}
+        self._started: dict[str, events.JobStarted] = {}
+        self._rounds = Counter[str]()
+        self._jobs: dict[str, SparkJob[Ended]] = {}
+        """The latest round of each subjob."""
+        self._running: dict[str, SparkJob[Ended]] = {}
+        self._ended: dict[str, list[Ended]] = {}
+        """The results of each subjob's tasks in order. A list is empty until all have succeeded."""
         self.rejects: RejectWatch | None = None
 
     def handle(self, event: events.Event, now: float) -> list[events.Action]:
         match event:
-            case events.JobStarted(job=name, done=reused):
-                self._jobs[name] = self._running[name] = self.launch(name, reused)
+            case events.JobStarted(job=name):
+                self._started[name] = event
+                self._ended[name] = []
+                self._begin_round(name)
             case events.Tick() if self.rejects and (refusal := self.rejects.refusal()):
                 self.cancel()
                 names = list(self._running)
@@ -96,18 +60,40 @@ class SparkScheduler:
                 return [events.JobEnded(name, JobState.FAILED, error)]
         return []
 
+    def _begin_round(self, name: str) -> None:
+        self._rounds[name] += 1
+        self._jobs[name] = self._running[name] = self.launch(name, self._started[name].done)
+
     def _computed(self, name: str) -> list[events.Action]:
         job = self._running[name]
         job.settle()
         del self._running[name]
         if error := job.future.exception():
             return [events.JobEnded(name, JobState.FAILED, explained(error))]
-        job.ended = sorted(job.future.result(), key=lambda task: task.attempt)
-        return [*map(_won, job.ended), events.CommitJob(name)]
+        ended = sorted(job.future.result(), key=lambda task: task.attempt)
+        if _has_mixed_attempts(self._started[name], ended):
+            return self._repeat(name, ended)
+        self._ended[name] = ended
+        return [*map(_won, ended), events.CommitJob(name)]
+
+    def _repeat(self, name: str, outdated: Sequence[Ended]) -> list[events.Action]:
+        """Discard the results of a round and begin the next, or fail after `max_attempts`."""
+        if (rounds := self._rounds[name]) >= self._started[name].max_attempts:
+            error = (
+                f"{_OTHER_OUTPUT}, so rows would be lost or doubled. That has happened in every "
+                f"round of this step (max_attempts={rounds}): make the output repeatable, without "
+                "UUIDs or the current time, or write it to files in an earlier job"
+            )
+            return [events.JobEnded(name, JobState.FAILED, error)]
+        warn(f"{_OTHER_OUTPUT}, so the whole step runs again")
+        self._begin_round(name)
+        return [events.DiscardResult(task.attempt, task.result) for task in outdated]
 
     def wait(self) -> None:
         """Return when a subjob's tasks have ended, or when it is time to read the progress."""
-        wait([job.future for job in self._running.values()], _LOOK_S, FIRST_COMPLETED)
+        wait([job.future for job in self._running.values()], POLL_S, FIRST_COMPLETED)
+        for job in self._running.values():
+            job.warn_if_waiting()
 
     def cancel(self) -> None:
         """End all attempts."""
@@ -115,23 +101,23 @@ class SparkScheduler:
             job.settle()
 
     def forget(self, job: str) -> None:
-        del self._jobs[job]
+        del self._jobs[job], self._started[job], self._ended[job]
 
     def geography(self, job: str) -> Geography:
         return Geography({}, {}, Counter())
 
     def status(self, job: str) -> JobStatus:
-        return self._jobs[job].stages.status(self._jobs[job].ended)
+        return self._jobs[job].stages.status(self._ended[job])
 
     def tasks(self, job: str) -> list[TaskStatus]:
         """Return an empty list, because Spark keeps its own history of attempts."""
         return []
 
     def map_results(self, job: str) -> list[Any]:
-        return [task.result for task in self._jobs[job].ended if task.attempt.task.kind == "map"]
+        return [task.result for task in self._ended[job] if task.attempt.task.kind == "map"]
 
     def results(self, job: str) -> list[FullResult]:
-        return [task.result for task in self._jobs[job].ended]
+        return [task.result for task in self._ended[job]]
 
 
 def _won(ended: Ended) -> events.AttemptWon:
@@ -139,15 +125,11 @@ def _won(ended: Ended) -> events.AttemptWon:
     return events.AttemptWon(attempt, "spark", events.Locality.ANY, ended.result)
 
 
-def explained(error: BaseException) -> str:
-    """Extract a task's error message from a Spark exception, or else Spark's own message."""
-    text = str(error)
-    if text.count(MARK) >= 2:
-        return text.split(MARK)[1].rstrip()
-    if missing := re.search(r"No module named '(\w+)", text):
-        return (
-            f"Spark's Python has no module {missing[1]}: install dynamo-mapreduce on all machines, "
-            "and set PYSPARK_PYTHON to the Python that has it before Spark starts"
-        )
-    reasons = re.findall(r"(?:SparkException|Exception): (.*)", text)
-    return reasons[0] if reasons else text
+def _has_mixed_attempts(started: events.JobStarted, ended: Sequence[Ended]) -> bool:
+    """Return whether the reduce tasks have read other output than the reported maps wrote."""
+    if started.checksum_of is None or not started.reduce_nodes:
+        return False
+    sums = Counter[str]()
+    for task in ended:
+        sums[task.attempt.task.kind] += started.checksum_of(task.result)
+    return sums["map"] != sums["reduce"]

@@ -46,6 +46,9 @@ class SparkStages:
         """Return True if no attempt is still running, including attempts that Spark has killed."""
         return not any(stage.numActiveTasks for stage in self._stages())
 
+    def ended_attempts(self) -> int:
+        return sum(stage.numCompletedTasks + stage.numFailedTasks for stage in self._stages())
+
     def _stages(self) -> "list[SparkStageInfo]":
         jobs = map(self._tracker.getJobInfo, self._tracker.getJobIdsForGroup(self.group))
         stages = sorted({stage for job in jobs if job for stage in job.stageIds})

@@ -4,6 +4,9 @@ The blocks that a map task stores for the reducers are the records that Spark sh
 partition as key. The result of the task travels with them, so Spark itself chooses one attempt at
 each task, and the driver publishes only the parts that these results name.
 
+Spark repeats a map task whose output it has lost, but not the reduce tasks that have read that
+output. The scheduler therefore compares the checksums in the results.
+
 Spark passes on nothing from a process that is killed, so such an attempt reports no usage.
 """
 
@@ -15,7 +18,7 @@ import socket
 import tempfile
 import time
 from collections import Counter, deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -25,14 +28,14 @@ from dynamo.store import MemoryStore
 from dynamo.system import lookup
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.reject_limit import TooManyRejects, rejects_in
-from mapreduce.engine.plan.specs import ReduceTask, SideFile, SubjobSpec, Task, TaskSpec, slices_of
+from mapreduce.engine.plan.specs import ReduceTask, SideFile, SubjobSpec, Task, TaskSpec
+from mapreduce.engine.processes import killing
 from mapreduce.engine.processes.worker_limits import WorkerLimits
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.engine.scheduling.usage import in_words
-from mapreduce.engine.shuffle.pieces import Piece
+from mapreduce.engine.shuffle.pieces import Piece, checksum_of
 from mapreduce.engine.usercode import async_mappers
 from mapreduce.engine.usercode.isolation.working_folder import working_in
-from mapreduce.errors import JobError
 from mapreduce.executor import handlers
 from mapreduce.executor.child import collect_seldom, describe
 from mapreduce.executor.loaded_code import CodeLoader
@@ -41,12 +44,13 @@ from mapreduce.features.environments import masking
 from mapreduce.features.environments.masked_output import masked_output
 from mapreduce.features.outcomes import FullResult, Reads
 from mapreduce.runners.local.packstore import PackStore
+from mapreduce.runners.spark.local_folders import LocalOutput, Refused, check_inputs
 from mapreduce.runners.spark.rejects import Reports
 
 if TYPE_CHECKING:
     from pyspark import Accumulator, Broadcast
 
-MARK = "\x1e"
+MARK = "<mapreduce-error>"
 """A delimiter around a task's error message, so the driver can find it in Spark's tracebacks."""
 _BATCH_BYTES = 1 << 20
 """Blocks are shuffled and stored in batches of about this size."""
@@ -60,8 +64,7 @@ class Common(NamedTuple):
     """The encoded partition boundaries of a total order, by store key."""
     folder: str
     """The driver's working directory, for relative paths."""
-    output: str = ""
-    """A folder that the driver has created in a local output; "" for an output at a URL."""
+    output: LocalOutput = LocalOutput()
 
 
 class Blocks(NamedTuple):
@@ -72,12 +75,16 @@ class Blocks(NamedTuple):
 
 
 class Ended(NamedTuple):
-    """The result of a successful task, which ended at the Unix time `at`."""
+    """The result of a task that Spark counts as successful, which ended at the Unix time `at`."""
 
     attempt: AttemptId
     result: FullResult
     at: float
-    split_points: dict[str, bytes]
+    split_points: Mapping[str, bytes] = {}
+    files: Mapping[str, bytes] = {}
+    """The files that the driver must write to the output for this task: see `local_folders`."""
+    refusal: str = ""
+    """The error message, if the task was refused. The result is then empty."""
 
 
 Record = Blocks | Ended
@@ -198,9 +205,12 @@ class _Attempt:
             # Resolve side files before changing directory, because Spark's paths are relative.
             subjob = _with_local_files(self._common.subjob)
             with working_in(self._common.folder), masked_output(subjob.spec.env):
-                check_paths(self._common.output, task_spec)
-                result = self._run(subjob, msgspec.structs.replace(task_spec, attempt=self.id))
+                task_spec = msgspec.structs.replace(task_spec, attempt=self.id)
+                result, files = self._run_with_files(subjob, task_spec)
+        except Refused as refusal:
+            return Ended(self.id, FullResult(), time.time(), refusal=str(refusal))
         except BaseException as error:  # also SystemExit of user code
+            killing.kill_descendants()  # Spark ends only this process
             tries = self.id.number
             times = "its only attempt" if tries == 1 else f"all {tries} attempts"
             described = describe(error, self._common.subjob.spec.env)
@@ -208,7 +218,20 @@ class _Attempt:
             if used := self._meter.usage:
                 message = f"{message.rstrip()}\n{in_words(used)}"
             raise RuntimeError(MARK.join(["", message.replace(MARK, " "), ""])) from None
-        return Ended(self.id, result, time.time(), self._new_split_points())
+        return Ended(self.id, result, time.time(), self._new_split_points(), files)
+
+    def _run_with_files(
+        self, subjob: SubjobSpec, task_spec: Task
+    ) -> tuple[FullResult, dict[str, bytes]]:
+        """Run the task, and return its result and the files that it must send to the driver."""
+        must_return_files = self._common.output.must_return_files()
+        check_inputs(task_spec)
+        if not must_return_files:
+            return self._run(subjob, task_spec), {}
+        own_output = self._scratch / "output"
+        spec = msgspec.structs.replace(subjob.spec, output=str(own_output))
+        subjob = msgspec.structs.replace(subjob, spec=spec, output=spec.output)
+        return self._run(subjob, task_spec), self._common.output.returned_files(own_output)
 
     def _run(self, subjob: SubjobSpec, task_spec: Task) -> FullResult:
         for key, data in self._common.split_points.items():
@@ -225,7 +248,8 @@ class _Attempt:
             for name, count in error.counters.items():
                 counters[masking.counter_name(name, subjob.spec.env)] += count
             reads = Reads(never="a task exceeded max_rejects")
-            return FullResult(counters=dict(counters), reads=reads)
+            checksum = checksum_of(task_spec.pieces) if isinstance(task_spec, ReduceTask) else 0
+            return FullResult(counters=dict(counters), reads=reads, checksum=checksum)
 
     def _new_split_points(self) -> dict[str, bytes]:
         """Return the split points that a sampling's reduce task computed; {} for other tasks."""
@@ -233,16 +257,6 @@ class _Attempt:
             return {}
         key = store_keys.split_points(self._common.subjob.run, self._common.subjob.step)
         return {key: self._pieces.get(key).value or b""}
-
-
-def check_paths(output: str, task_spec: Task) -> None:
-    """Raise `JobError` if this machine does not have the job's local files."""
-    for path in (output, *(part.path for part in slices_of(task_spec) if part.source == "local")):
-        if path and not lookup.exists(path):
-            raise JobError(
-                f"{path} is missing on {socket.gethostname()}: if Spark runs on several machines, "
-                "use URLs (s3://, hdfs://, dynamo://), or a file system that all have mounted"
-            )
 
 
 def has_async_mapper(common: Common, task_spec: Task) -> bool:

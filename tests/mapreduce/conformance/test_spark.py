@@ -55,9 +55,8 @@ def given(tmp_path: Path) -> str:
     return f"{tmp_path}/given"
 
 
-@pytest.mark.parametrize(
-    "name", lengths.first(["joins", "retries", "commonest", "rounds", "portions"], in_ci=2)
-)
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["joins", "retries", "commonest", "rounds", "portions"])
 def test_pipelines_run_on_spark(name: str, given: str, tmp_path: Path) -> None:
     [pipeline] = (pipeline for pipeline in pipelines.PIPELINES if pipeline.name == name)
     # The shared Spark context has speculation enabled, so async functions need `backups=True`.

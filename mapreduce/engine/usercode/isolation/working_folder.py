@@ -15,7 +15,7 @@ def current_folder() -> str:
 
 @contextlib.contextmanager
 def working_in(folder: str) -> Iterator[None]:
-    """Change to `folder` during the block like `contextlib.chdir`, ignoring missing folders."""
+    """Change to `folder` during the block like `contextlib.chdir`, if it can be entered."""
     before = current_folder()
     if folder != before:
         _change_to(folder)
@@ -27,5 +27,5 @@ def working_in(folder: str) -> Iterator[None]:
 
 
 def _change_to(folder: str) -> None:
-    with contextlib.suppress(FileNotFoundError, NotADirectoryError):
+    with contextlib.suppress(FileNotFoundError, NotADirectoryError, PermissionError):
         os.chdir(folder)

@@ -2,6 +2,7 @@
 
 import os
 import signal
+import socket
 import subprocess
 import sys
 from collections import Counter
@@ -15,7 +16,7 @@ from mapreduce.engine.plan.specs import JobSpec, MapTask, StepSpec
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.errors import JobError
 from mapreduce.runners.spark import context as spark_context
-from mapreduce.runners.spark import tasks as spark_tasks
+from mapreduce.runners.spark import local_folders, masters
 from tests.mapreduce import s3
 from tests.support import spark
 from tests.support.waiting import DEADLINE_S, wait_until
@@ -111,8 +112,20 @@ def test_executor_reports_a_missing_local_input_file(tmp_path: Path) -> None:
         attempt=AttemptId(TaskId("wc.1", "map", 0), 1),
         split=Split((Slice("s3://b/x", 0, 1, source="url"), *local)),
     )
-    with pytest.raises(JobError, match=r"/there is missing on .*use URLs"):
-        spark_tasks.check_paths(str(tmp_path), task)
+    with pytest.raises(local_folders.Refused, match=r"/there is missing on .*use URLs"):
+        local_folders.check_inputs(task)
+
+
+def test_error_names_an_unreachable_master(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(masters, "CONNECT_S", 0.1)
+    with socket.socket() as closed, socket.create_server(("127.0.0.1", 0)) as listening:
+        closed.bind(("127.0.0.1", 0))
+        url = f"spark://127.0.0.1:{closed.getsockname()[1]}"
+        with pytest.raises(JobError, match=f"master {url} can't be reached .*refused"):
+            masters.await_standalone(url)
+        masters.await_standalone(f"{url},127.0.0.1:{listening.getsockname()[1]}")
+    with pytest.raises(JobError, match="expected spark://HOST:PORT"):
+        masters.await_standalone("spark://127.0.0.1")
 
 
 # End-to-end runs ---------------------------------------------------------------------------------
@@ -160,8 +173,8 @@ def cluster_folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="module")
 def url(cluster_folder: Path) -> Iterator[str]:
     """Yield the URL of a shared Spark cluster, on which each program gets its own executors."""
-    with spark.standalone_cluster(cluster_folder) as url:
-        yield url
+    with spark.standalone_cluster(cluster_folder) as cluster:
+        yield cluster.url
 
 
 def run_command(folder: Path, *words: str | Path) -> str:
