@@ -20,6 +20,7 @@ Readers skip all other lines.
 import functools
 import itertools
 import json
+import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar
@@ -75,9 +76,15 @@ class Hint:
         parts = vars(self).values()
         return Hint(*({name: part[name] for name in part if is_kept(name)} for part in parts))
 
+    def plus(self, other: "Hint") -> "Hint":
+        """Return one hint for the columns of both hints, which must have no column in common."""
+        pairs = zip(vars(self).values(), vars(other).values())
+        return Hint(*(dict([*own.items(), *added.items()]) for own, added in pairs))
+
     def renamed(self, names: Mapping[str, str]) -> "Hint":
         """Rename columns, replacing any that already have a new name. `names` maps old to new."""
-        kept = self.of_columns(lambda name: name in names or name not in names.values())
+        replaced = set(names.values()).difference(names)
+        kept = self.of_columns(lambda name: name not in replaced)
         parts = vars(kept).values()
         return Hint(*({names.get(name, name): part[name] for name in part} for part in parts))
 
@@ -242,7 +249,12 @@ class KnownTypes:
         self._change = change
         self._value = NO_TYPES
         self._inputs: list[object] = []
-        """What `_value` was computed from. It is kept, because each block of rows reads `value`."""
+        """What `_value` was computed from."""
+        self._is_current = False
+        """True if nothing was added here or to any source since `_value` was computed."""
+        self._dependents = weakref.WeakSet[KnownTypes]()  # a broadcast's types outlive a task
+        for source in sources:
+            source._dependents.add(self)
 
     def add(self, types: ColumnTypes) -> None:
         if types is self._last_added:  # each block of rows adds its types again
@@ -251,8 +263,17 @@ class KnownTypes:
         count = self._count_added()
         for added, entries in zip(self._added, (types.hints, types.rows, types.left, types.right)):
             added.update(entries)
-        if self.on_growth and self._count_added() > count:
-            self.on_growth()
+        if self._count_added() > count:
+            self._outdate()
+            if self.on_growth:
+                self.on_growth()
+
+    def _outdate(self) -> None:
+        waiting = [self]
+        while waiting:
+            if (types := waiting.pop())._is_current:
+                types._is_current = False
+                waiting += types._dependents
 
     def _count_added(self) -> int:
         return sum(map(len, self._added))
@@ -260,17 +281,17 @@ class KnownTypes:
     @property
     def value(self) -> ColumnTypes:
         """All types known so far, in an order that does not depend on when they were added."""
-        chain = [self]
-        value = NO_TYPES
-        while chain[-1]._sources:  # a chain of operations may be too long for recursion
-            chain.append(chain[-1]._sources[0])
-        for types in reversed(chain):
-            value = types._value_after(value)
-        return value
+        waiting = [self]  # a chain of operations may be too long for recursion
+        while not self._is_current:
+            if outdated := [source for source in waiting[-1]._sources if not source._is_current]:
+                waiting += reversed(outdated)
+            else:
+                waiting.pop()._update()
+        return self._value
 
-    def _value_after(self, of_first_source: ColumnTypes) -> ColumnTypes:
-        """Return this object's value, given the already computed value of its first source."""
-        inherited = [of_first_source, *(source.value for source in self._sources[1:])]
+    def _update(self) -> None:
+        """Compute this object's value from the current values of its sources."""
+        inherited = [source._value for source in self._sources] or [NO_TYPES]
         inputs = [self._count_added(), *inherited]
         if inputs != self._inputs:
             changed = [*map(self._change, inherited)] if self._change else inherited
@@ -280,7 +301,7 @@ class KnownTypes:
             else:
                 self._value = NO_TYPES
         self._inputs = inputs
-        return self._value
+        self._is_current = True
 
 
 # Lines of the stored form ------------------------------------------------------------------------

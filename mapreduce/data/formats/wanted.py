@@ -21,18 +21,8 @@ def squeezed(name: str) -> str:
     return "".join(name.casefold().split())
 
 
-@functools.lru_cache(maxsize=16)  # a wide file asks once for each column
-def _all_squeezed(names: tuple[str, ...]) -> frozenset[str]:
-    return frozenset(squeezed(name) for name in names if isinstance(name, str))
-
-
-class Wanted(NamedTuple):
-    """The input fields whose values a pipeline needs, and the form in which it wants them.
-
-    >>> wanted = ALL.minus(["scan", "note"]).union(Wanted(("note",)))
-    >>> [wanted.includes(name) for name in ("id", "note", "scan")]
-    [True, True, False]
-    """
+class _Request(NamedTuple):
+    """The fields of `Wanted`. A named tuple itself can't have cached properties."""
 
     names: tuple[str, ...] | None = None
     """The needed fields. None means all fields except those in `unused`."""
@@ -60,12 +50,36 @@ class Wanted(NamedTuple):
     encoded: tuple[str, ...] = ()
     """The fields that the mapper only groups by, and so accepts as dictionary arrays."""
 
+
+class Wanted(_Request):
+    """The input fields whose values a pipeline needs, and the form in which it wants them.
+
+    >>> wanted = ALL.minus(["scan", "note"]).union(Wanted(("note",)))
+    >>> [wanted.includes(name) for name in ("id", "note", "scan")]
+    [True, True, False]
+    """
+
+    def __getstate__(self) -> None:
+        """Leave the cached sets out of pickles, and thereby out of fingerprints."""
+
     def includes(self, name: str) -> bool:
         if self.names is None:
-            return name not in self.unused
-        if self.may_lack and isinstance(name, str) and squeezed(name) in _all_squeezed(self.names):
+            return name not in self._listed
+        if self.may_lack and isinstance(name, str) and squeezed(name) in self._squeezed:
             return True
-        return name in self.names or name.lower() in map(str.lower, self.any_case)
+        return name in self._listed or name.lower() in self._in_lower_case
+
+    @functools.cached_property
+    def _listed(self) -> frozenset[str]:
+        return frozenset(self.unused if self.names is None else self.names)
+
+    @functools.cached_property
+    def _squeezed(self) -> frozenset[str]:
+        return frozenset(squeezed(name) for name in self._listed if isinstance(name, str))
+
+    @functools.cached_property
+    def _in_lower_case(self) -> frozenset[str]:
+        return frozenset(map(str.lower, self.any_case))
 
     def plus(self, other: "Wanted") -> "Wanted":
         """Return the fields needed by either request.
@@ -86,9 +100,9 @@ class Wanted(NamedTuple):
 
     def minus(self, names: Iterable[str]) -> "Wanted":
         """Return a request that blanks out `names`, unless a SQL expression uses them."""
-        unused = tuple(dict.fromkeys((*self.unused, *names)))
+        unused = dict.fromkeys((*self.unused, *names))
         if self.names is None:
-            return Wanted(unused=unused, keeps_names=bool(unused))
+            return Wanted(unused=tuple(unused), keeps_names=bool(unused))
         rest = tuple(name for name in self.names if name not in unused)
         return self._replace(names=rest, keeps_names=True)
 

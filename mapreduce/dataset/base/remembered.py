@@ -49,10 +49,12 @@ def renamed(types: KnownTypes, names: Mapping[str, str]) -> KnownTypes:
 
 def only(types: KnownTypes, names: Collection[str]) -> KnownTypes:
     """Keep the type hints of only the given columns."""
-    return _map_hints(types, lambda hint: hint.of_columns(lambda name: name in names))
+    kept = frozenset(names)
+    return _map_hints(types, lambda hint: hint.of_columns(lambda name: name in kept))
 
 
-def without(types: KnownTypes, gone: Collection[str]) -> KnownTypes:
+def without(types: KnownTypes, names: Collection[str]) -> KnownTypes:
+    gone = frozenset(names)
     return _map_hints(types, lambda hint: hint.of_columns(lambda name: name not in gone))
 
 

@@ -1,6 +1,6 @@
 """The graph that `Dataset`'s methods build. Nodes are immutable and compare by identity."""
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -106,13 +106,16 @@ class Join(Node):
     options: Mapping[str, Any]
 
 
-def in_order(last: Node) -> list[Node]:
-    """Return `last` and all its ancestors in topological order, parents first."""
+def in_order(last: Node, done: Container[Node] = ()) -> list[Node]:
+    """Return `last` and its ancestors in topological order, parents first.
+
+    The search does not enter the ancestors that are in `done`.
+    """
     # No recursion, because a pipeline that is built in a loop can be very deep.
     ordered: dict[Node, None] = {}
     path = [(last, iter(last.parents))]
     while path:
-        parent = next((node for node in path[-1][1] if node not in ordered), None)
+        parent = next((n for n in path[-1][1] if n not in ordered and n not in done), None)
         if parent is None:
             ordered[path.pop()[0]] = None
         else:

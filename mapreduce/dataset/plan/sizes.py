@@ -23,7 +23,8 @@ def joins_of(last: Node) -> list[Join]:
 
 
 def small_sides(last: Node, measure: Measure) -> SmallSides:
-    return [_small_side(join, measure) for join in joins_of(last)]
+    estimate = functools.partial(_estimate, measure=measure, sizes={})
+    return [_small_side(join, estimate) for join in joins_of(last)]
 
 
 def by_files(last: Node, store: Store | None, job_inputs: Sequence[str] = ()) -> SmallSides:
@@ -34,19 +35,21 @@ def by_files(last: Node, store: Store | None, job_inputs: Sequence[str] = ()) ->
     return small_sides(last, functools.cache(measure))
 
 
-def _small_side(join: Join, measure: Measure) -> int | None:
+def _small_side(join: Join, estimate: Callable[[Node], float]) -> int | None:
     if join.broadcast is not None or join.how == "outer":
         return 1 if join.broadcast else None
-    left, right = (_estimate(parent, measure) for parent in join.parents)
+    left, right = map(estimate, join.parents)
     if join.how == "inner" and left < right:
         return 0 if left <= SMALL_BYTES else None
     return 1 if right <= SMALL_BYTES else None
 
 
-def _estimate(last: Node, measure: Measure) -> float:
-    """Estimate a node's size in bytes; infinity if an operation can multiply its items."""
-    sizes: dict[Node, float] = {}
-    for node in in_order(last):
+def _estimate(last: Node, measure: Measure, sizes: dict[Node, float]) -> float:
+    """Estimate a node's size in bytes; infinity if an operation can multiply its items.
+
+    `sizes` keeps the estimates of all nodes for the next call.
+    """
+    for node in in_order(last, done=sizes):
         match node:
             case Source():
                 sizes[node] = measure(node)
