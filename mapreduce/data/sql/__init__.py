@@ -10,8 +10,8 @@
     input_types  chooses the SQL types of fields
     doubtful_types   retypes the columns that pandas has returned without values
     results      converts results to storable types
-    evaluation   evaluates an expression on columns
-    by_rows      evaluates an expression on rows, whose values may differ in type
+    evaluation   evaluates expressions on columns
+    by_rows      evaluates expressions on rows, whose values may differ in type
 
 **A result depends on its row alone**, never on the batch, the clock or the machine.
 

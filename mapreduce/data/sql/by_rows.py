@@ -1,4 +1,4 @@
-"""Evaluates a SQL expression on Python rows.
+"""Evaluates SQL expressions on Python rows.
 
 In one column, 3 would become 3.0 beside 0.5, so a row's result would depend on its
 neighbours. Rows are therefore evaluated together only if their values have exactly the same
@@ -7,9 +7,10 @@ of its field, called its *stand-in*.
 """
 
 import contextlib
+import functools
 import itertools
-from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from datetime import date
 from decimal import Decimal
 from types import NoneType
@@ -23,11 +24,10 @@ from mapreduce.data.columnar.tables import Column
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.arrow import column_building, columns
 from mapreduce.data.formats.arrow.column_casts import UNFIT
-from mapreduce.data.sql.evaluation import evaluate as evaluate_columns
-from mapreduce.data.sql.evaluation import explained
+from mapreduce.data.sql.evaluation import Request, evaluate_all, explained
 from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.input_types import USUAL_DIGITS, FieldType, with_usual_digits
-from mapreduce.data.sql.paths import ITEM, Path, Paths, branches, lower
+from mapreduce.data.sql.paths import ITEM, NameIndex, Path, Paths, branches, lower
 from mapreduce.errors import JobError
 from mapreduce.values.snapshots import are_plain
 
@@ -36,6 +36,8 @@ MANY_QUERIES = 64
 
 Rules = Mapping[Path, str]
 """For each field path, the rule from `nulls` that says which type its nulls may be given."""
+Places = tuple[int, ...]
+"""The indexes of some rows in their batch."""
 
 _JSON_SCALARS = frozenset([bool, int, float, str])
 _ONE_TYPE = frozenset([NoneType, bool, float, str, bytes, date])
@@ -43,59 +45,73 @@ _ONE_TYPE = frozenset([NoneType, bool, float, str, bytes, date])
 
 
 def evaluate(
-    expression: Expression,
+    expressions: Sequence[Expression],
     rows: Sequence[tabular.Row],
     schemas: Sequence[Columns],
     warn: Callable[[str], None] | None = None,
     doubtful: Collection[str] = (),
     *,
     in_pandas: bool = False,
-) -> list[Any]:
-    """Return the expression's result for each row, or raise `JobError`.
+) -> list[list[Any]]:
+    """Return for each expression a list with its result for each row, or raise `JobError`.
 
     `in_pandas` is True if the action has times="pandas".
     """
-    names = dict.fromkeys(itertools.chain.from_iterable(rows))
-    spellings = Counter(map(lower, names))
-    rules = dict(expression.null_rules)
-    fields = [
-        _Field(name, paths, rows, FieldType(name, schemas), rules)
-        for name in names
-        if (paths := expression.fields.get(lower(name)))
-    ]
+    batch = _Batch(rows, schemas)
 
-    def compute(stand_ins: Sequence[list[Any]]) -> list[Any]:
-        alike = _places(list(map(_Field.kinds, fields, stand_ins)), len(rows))
-        if warn and len(alike) > MANY_QUERIES:
-            warn(
-                f"`{expression}` is slow, because each pattern of nulls and types in its fields "
-                f"takes a query, and a batch has more than {MANY_QUERIES}: give the fields types "
-                "with read(types=...), or use a function"
-            )
-        results = [None] * len(rows)
-        for kinds, places in alike.items():
-            present = itertools.compress(zip(fields, stand_ins), kinds)
-            with explained(expression, {}):
-                named = {
-                    field.name: field.column(places, examples[places[0]])
-                    for field, examples in present
-                }
-            column = evaluate_columns(expression, named, len(places), doubtful)
-            with explained(expression, {}):
-                for at, value in zip(places, _values(column, in_pandas), strict=True):
-                    results[at] = value
+    def compute(chosen: Sequence[Expression], *, borrows: bool) -> list[list[Any]]:
+        fields = [batch.fields_of(expression, borrows=borrows) for expression in chosen]
+        # For each group of rows, the expressions to compute, each with the fields in those rows.
+        by_places: dict[Places, dict[int, list[_Field]]] = defaultdict(dict)
+        for number, expression in enumerate(chosen):
+            alike = _places([field.kinds for field in fields[number]], len(rows))
+            if warn and len(alike) > MANY_QUERIES:
+                warn(_slowness(expression))
+            for kinds, places in alike.items():
+                by_places[tuple(places)][number] = list(itertools.compress(fields[number], kinds))
+        results = [[None] * len(rows) for _ in chosen]
+        for group, present in by_places.items():
+            requests = list(_requests(((chosen[n], present[n]) for n in present), group))
+            for number, column in zip(present, evaluate_all(requests, len(group), doubtful)):
+                of_expression = results[number]
+                with explained(chosen[number], {}):
+                    for at, value in zip(group, _values(column, in_pandas), strict=True):
+                        of_expression[at] = value
         return results
 
-    if rules and all(spellings[name] <= 1 for name in expression.fields):
-        # Giving nulls a borrowed type saves queries, but that type may clash with the rest of
-        # a row. After an error, retry with the real values so that only real errors are
-        # raised.
-        with contextlib.suppress(JobError):
-            return compute([field.with_stand_ins() for field in fields])
-    return compute([field.values for field in fields])
+    def compute_alone(expression: Expression) -> list[Any]:
+        if len(expressions) > 1:
+            with contextlib.suppress(JobError):
+                return compute([expression], borrows=True)[0]
+        return compute([expression], borrows=False)[0]
+
+    # Giving nulls a borrowed type saves queries, but that type may clash with the rest of a row.
+    # After an error, retry with the real values so that only real errors are raised.
+    with contextlib.suppress(JobError):
+        return compute(expressions, borrows=True)
+    return list(map(compute_alone, expressions))
 
 
-def _places(kinds: list[list[object]], size: int) -> dict[tuple[object, ...], list[int]]:
+def _slowness(expression: Expression) -> str:
+    return (
+        f"`{expression}` is slow, because each pattern of nulls and types in its fields takes a "
+        f"query, and a batch has more than {MANY_QUERIES}: give the fields types with "
+        "read(types=...), or use a function"
+    )
+
+
+def _requests(
+    uses: Iterable[tuple[Expression, Sequence["_Field"]]], places: Places
+) -> Iterator[Request]:
+    """Yield each expression with its fields' columns for the rows at `places`."""
+    column_of = functools.cache(lambda field: field.column(places))
+    for expression, fields in uses:
+        with explained(expression, {}):
+            named = {field.name: column_of(field) for field in fields}
+        yield expression, named
+
+
+def _places(kinds: Sequence[Sequence[object]], size: int) -> dict[tuple[object, ...], list[int]]:
     """Group row indexes by their combination of field types. `kinds` has a list per field."""
     alike = defaultdict(list)
     for at, combination in enumerate(zip(*kinds) if kinds else [()] * size):
@@ -103,46 +119,74 @@ def _places(kinds: list[list[object]], size: int) -> dict[tuple[object, ...], li
     return alike
 
 
+class _Batch:
+    """The rows of a batch. Each field is extracted once for all expressions that use it alike."""
+
+    def __init__(self, rows: Sequence[tabular.Row], schemas: Sequence[Columns]) -> None:
+        self._rows = rows
+        self._schemas = schemas
+        self._index = NameIndex(dict.fromkeys(itertools.chain.from_iterable(rows)))
+        self._fields: dict[object, _Field] = {}
+
+    def fields_of(self, expression: Expression, *, borrows: bool) -> list["_Field"]:
+        """Return the fields that an expression uses. With `borrows`, nulls have stand-ins."""
+        names = self._index.of(expression.fields)
+        borrows = borrows and len(set(map(lower, names))) == len(names)
+        paths = expression.fields
+        rules: dict[str, dict[Path, str]] = defaultdict(dict)
+        for path, rule in expression.null_rules:
+            rules[path[0]][path] = rule
+        return [self._field(n, paths[lower(n)], rules[lower(n)], borrows) for n in names]
+
+    def _field(self, name: str, paths: Paths, rules: Rules, borrows: bool) -> "_Field":
+        key = name, paths, tuple(rules.items()), borrows
+        if key not in self._fields:
+            known = FieldType(name, self._schemas)
+            self._fields[key] = _Field(name, paths, self._rows, known, rules, borrows=borrows)
+        return self._fields[key]
+
+
 class _Field:
     """The values of one field in a batch."""
 
     def __init__(
-        self, name: str, paths: Paths, rows: Sequence[tabular.Row], known: FieldType, rules: Rules
+        self,
+        name: str,
+        paths: Paths,
+        rows: Sequence[tabular.Row],
+        known: FieldType,
+        rules: Rules,
+        *,
+        borrows: bool,
     ) -> None:
         self.name = name
-        self._rows = rows
         self._known = known
-        self._at = (lower(name),)
-        self._paths = paths
-        self._rules = rules
+        at = (lower(name),)
         values = [row.get(name) for row in rows]
         is_flat = are_plain(map(type, values))
         values = values if is_flat else tabular.plain(values)
         self._whole = known.column_of(values)
-        self.values = values if is_flat else [_narrowed(x, self._at, paths, rules) for x in values]
-
-    def with_stand_ins(self) -> list[Any]:
-        if not pyarrow.types.is_null(self._known.of_nulls):
-            return self.values
-        return _with_stand_ins(self.values, self._at, self._paths, self._rules)
-
-    def kinds(self, stand_ins: list[Any]) -> list[object]:
-        """Return a type key for each row's value, or False if the row lacks this field.
+        self._values = values if is_flat else [_narrowed(x, at, paths, rules) for x in values]
+        self._stand_ins = self._values
+        if borrows and rules and pyarrow.types.is_null(known.of_nulls):
+            self._stand_ins = _with_stand_ins(self._values, at, paths, rules)
+        kinds = map(_full_type, self._stand_ins) if self._whole is None else itertools.repeat(True)
+        each = zip(rows, self._stand_ins, kinds)
+        self.kinds = [(value is not None or name in row) and kind for row, value, kind in each]
+        """A type key for each row's value, or False if the row lacks this field.
 
         Rows with equal keys can share a column.
         """
-        kinds = map(_full_type, stand_ins) if self._whole is None else itertools.repeat(True)
-        each = zip(self._rows, stand_ins, kinds)
-        return [(value is not None or self.name in row) and kind for row, value, kind in each]
 
-    def column(self, places: Sequence[int], stand_in: Any) -> Column:
-        """Build a column of the values at the indexes `places`, typed like `stand_in`."""
+    def column(self, places: Places) -> Column:
+        """Build a column of the values at `places`, whose `kinds` must be equal."""
+        stand_in = self._stand_ins[places[0]]
         if self._whole is not None:
             return self._whole.take(columns.of_integers(places))
         if stand_in is None:
             return pyarrow.nulls(len(places), self._known.of_nulls)
         try:
-            column = column_building.array([*map(self.values.__getitem__, places), stand_in])[:-1]
+            column = column_building.array([*map(self._values.__getitem__, places), stand_in])[:-1]
         except UNFIT as error:
             raise TypeError(
                 f"a value of {self.name!r} has no type in SQL: {error}; convert it with map() first"

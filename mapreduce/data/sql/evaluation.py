@@ -1,12 +1,16 @@
-"""Evaluates a SQL expression on Arrow columns.
+"""Evaluates SQL expressions on Arrow columns.
 
-Only the columns that the expression uses are passed to DuckDB, and only the result is read
+Only the columns that the expressions use are passed to DuckDB, and only the results are read
 back. A round trip would alter other columns: timestamps would lose their zones.
+
+Each query has a high fixed cost, so expressions share one where they can. If a shared query fails,
+each of its expressions is evaluated alone, which tries other types or names the bad expression.
 """
 
 import contextlib
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from typing import Any
+import functools
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
 
 import pyarrow
 from pyarrow import types
@@ -24,10 +28,17 @@ from mapreduce.data.formats.arrow.columns import values
 from mapreduce.data.sql.database import BinderError, Error, cause, table_of
 from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.input_types import FieldType, empty_columns
-from mapreduce.data.sql.paths import ITEM, Path, Paths, branches, dotted, lower, spelling
-from mapreduce.data.sql.results import column_of
+from mapreduce.data.sql.paths import ITEM, NameIndex, Path, Paths, branches, dotted, lower, spelling
+from mapreduce.data.sql.results import Selected, columns_of
 from mapreduce.errors import JobError
 
+MAX_SHARED = 128
+"""The maximum number of expressions in one query, which limits the work that an error wastes."""
+
+Request = tuple[Expression, Mapping[str, Column]]
+"""An expression, with the columns of the fields that it uses."""
+
+_ERRORS = Error, OSError, *UNFIT  # Arrow's streams raise OSError
 _OFFSETS = "::timestamp and ::date are only for times without an offset from UTC"
 _OTHER_GUESSES = {
     placeholders.ANY_DATETIME: "timestamp[us,tz=UTC]",
@@ -36,24 +47,33 @@ _OTHER_GUESSES = {
 
 
 def of_table(
-    expression: Expression, table: ItemTable, schemas: Sequence[Columns], doubtful: Collection[str]
-) -> Column:
-    """Evaluate an expression on an `ItemTable` whose rows each have one of the `schemas`."""
-    named = {
-        name: FieldType(name, schemas).retype(column)
-        for name, column in table.row().items()
-        if lower(name) in expression.fields
-    }
-    return evaluate(expression, named, table.size, doubtful)
+    expressions: Sequence[Expression],
+    table: ItemTable,
+    schemas: Sequence[Columns],
+    doubtful: Collection[str],
+) -> list[Column]:
+    """Evaluate expressions on an `ItemTable` whose rows each have one of the `schemas`."""
+    row = table.row()
+    index = NameIndex(row)
+    retyped = functools.cache(lambda name: FieldType(name, schemas).retype(row[name]))
+    requests = [(e, {name: retyped(name) for name in index.of(e.fields)}) for e in expressions]
+    return evaluate_all(requests, table.size, doubtful)
 
 
-def result_type(expression: Expression, schema: Columns) -> str:
-    """Return the type name of an expression's result for a schema, or `NO_TYPE` if unknown."""
-    used = {name: kind for name, kind in schema.items() if lower(name) in expression.fields}
+def result_types(expressions: Sequence[Expression], schema: Columns) -> list[str]:
+    """Return the type name of each expression's result for a schema, or `NO_TYPE` if unknown."""
+    index = NameIndex(schema)
+    used = [{name: schema[name] for name in index.of(e.fields)} for e in expressions]
+    shared = _shared_results(list(zip(expressions, map(empty_columns, used))), 0)
+    return list(map(_result_type, expressions, used, shared))
+
+
+def _result_type(expression: Expression, used: Columns, result: Column | None) -> str:
     try:
-        kind = type_name(evaluate(expression, empty_columns(used), 0).type)
+        result = evaluate(expression, empty_columns(used), 0) if result is None else result
     except JobError:  # the actual values may still suit the expression; if not, a task fails
         return NO_TYPE
+    kind = type_name(result.type)
     if expression.is_cast or not any(map(placeholders.is_placeholder, used.values())):
         return kind
     if not (vague := placeholders.vague_for(kind)):
@@ -81,6 +101,16 @@ def depends_on_null_type(expression: Expression, name: str, kind: str) -> bool:
         return False
 
 
+def evaluate_all(
+    requests: Sequence[Request], size: int, doubtful: Collection[str] = ()
+) -> list[Column]:
+    """Return what `evaluate` returns for each request, with as few queries as possible."""
+    return [
+        evaluate(*request, size, doubtful) if result is None else result
+        for request, result in zip(requests, _shared_results(requests, size))
+    ]
+
+
 def evaluate(
     expression: Expression, columns: Mapping[str, Column], size: int, doubtful: Collection[str] = ()
 ) -> Column:
@@ -98,33 +128,117 @@ def evaluate(
 
 
 def _evaluate(expression: Expression, columns: Mapping[str, Column], size: int) -> Column:
+    inputs = _inputs_of(expression, columns, size)
+    with explained(expression, inputs.used):
+        try:
+            result = _compute(inputs, inputs.with_typed_nulls, size)
+        except BinderError:
+            if not _null_types(expression):
+                raise
+            # Retry with untyped nulls. In `day + coalesce(terms, 30)`, for example, DuckDB
+            # rejects a null that is typed as bigint.
+            result = _compute(inputs, inputs.named, size)
+    return inputs.checked(result)
+
+
+class _Inputs(NamedTuple):
+    """An expression, with its columns in the form that DuckDB needs."""
+
+    expression: Expression
+    named: Mapping[str, Column]
+    """The column of each field, by its lower-case name."""
+    with_typed_nulls: Mapping[str, Column]
+    """The same columns, in which nulls have the types that `Expression.null_rules` gives them."""
+    used: Mapping[Path, Column]
+    """The flat columns that the expression refers to."""
+
+    @property
+    def selected(self) -> Selected:
+        has_decimals = self.expression.has_decimals or self.uses(types.is_decimal)
+        return Selected(self.expression.text, has_decimals)
+
+    def uses(self, is_chosen: Callable[[Any], bool]) -> bool:
+        return any(is_chosen(column.type) for column in self.used.values())
+
+    def checked(self, result: Column) -> Column:
+        """Return the final result, given DuckDB's result, or raise `JobError`."""
+        comparisons.check(self.expression, self.used)
+        # DuckDB guesses a type for expressions on untyped nulls, such as int32 for `x + 1`.
+        return _without_guess(self.expression, result) if self.uses(types.is_null) else result
+
+
+def _inputs_of(expression: Expression, columns: Mapping[str, Column], size: int) -> _Inputs:
     used: dict[Path, Column] = {}
-    null_types = {path: rule for path, rule in expression.null_rules if rule in nulls.EXAMPLES}
+    null_types = _null_types(expression)
+    index = NameIndex(columns)
     with explained(expression, used):
         named = {}
         for name, paths in expression.fields.items():
-            actual_name = spelling(name, columns)
+            actual_name = spelling(name, index.of([name]))
             column = pyarrow.nulls(size) if actual_name is None else columns[actual_name]
             column = cast(column, _with_paths(column.type, paths))
             used |= _leaves(column, (name,), paths)
             # Split off whole days, or SQL's day() of a duration would always be 0.
             named[name] = intervals.from_durations(column)
-        kinds = [column.type for column in used.values()]
         with_typed_nulls = {
             name: cast(column, _with_null_types(column.type, (name,), null_types))
             for name, column in named.items()
         }
+    return _Inputs(expression, named, with_typed_nulls, used)
+
+
+def _null_types(expression: Expression) -> Mapping[Path, str]:
+    return {path: rule for path, rule in expression.null_rules if rule in nulls.EXAMPLES}
+
+
+class _SharedQuery:
+    """Expressions that agree on the columns of their fields, and so can be computed together."""
+
+    def __init__(self) -> None:
+        self._members: dict[int, _Inputs] = {}
+        self._columns: dict[str, Column] = {}
+
+    def accepts(self, inputs: _Inputs) -> bool:
+        return all(
+            self._columns[name] is column or self._columns[name].equals(column)
+            for name, column in inputs.with_typed_nulls.items()
+            if name in self._columns
+        )
+
+    def add(self, place: int, inputs: _Inputs) -> None:
+        self._members[place] = inputs
+        self._columns |= inputs.with_typed_nulls
+
+    def results(self, size: int) -> dict[int, Column]:
+        """Return each expression's result by its place, or nothing if any expression fails."""
+        members = self._members.values()
+        parameters = dict(item for inputs in members for item in inputs.expression.values.items())
         try:
-            result = _compute(expression, with_typed_nulls, size, kinds)
-        except BinderError:
-            if not null_types:
-                raise
-            # Retry with untyped nulls. In `day + coalesce(terms, 30)`, for example, DuckDB
-            # rejects a null that is typed as bigint.
-            result = _compute(expression, named, size, kinds)
-    comparisons.check(expression, used)
-    # DuckDB guesses a type for expressions on untyped nulls, such as int32 for `x + 1`.
-    return _without_guess(expression, result) if any(map(types.is_null, kinds)) else result
+            with table_of(self._columns, size) as table:
+                columns = columns_of([inputs.selected for inputs in members], table, parameters)
+            return dict(zip(self._members, map(_Inputs.checked, members, columns)))
+        except (JobError, *_ERRORS):
+            return {}
+
+
+def _shared_results(requests: Sequence[Request], size: int) -> list[Column | None]:
+    """Return the result of each request, or None for a request that must be evaluated alone.
+
+    The expressions must be from one operation, so that equal parameters have equal values.
+    """
+    results: dict[int, Column] = {}
+    for start in range(0, len(requests), MAX_SHARED) if len(requests) > 1 else ():
+        queries: list[_SharedQuery] = []
+        for place, request in enumerate(requests[start : start + MAX_SHARED], start):
+            with contextlib.suppress(JobError):
+                inputs = _inputs_of(*request, size)
+                query = next((query for query in queries if query.accepts(inputs)), None)
+                if query is None:
+                    queries.append(query := _SharedQuery())
+                query.add(place, inputs)
+        for query in queries:
+            results |= query.results(size)
+    return list(map(results.get, range(len(requests))))
 
 
 def _without_guess(expression: Expression, result: Column) -> Column:
@@ -133,21 +247,15 @@ def _without_guess(expression: Expression, result: Column) -> Column:
     return pyarrow.nulls(len(result)) if is_empty and not expression.is_cast else result
 
 
-def _compute(
-    expression: Expression, columns: Mapping[str, Column], size: int, used_types: Sequence[Any]
-) -> Column:
-    keeps_decimals = expression.has_decimals or any(map(types.is_decimal, used_types))
-
+def _compute(inputs: _Inputs, columns: Mapping[str, Column], size: int) -> Column:
     def query(named: Mapping[str, Column]) -> Column:
         with table_of(named, size) as table:
-            # The newline ends any SQL comment at the end of the expression.
-            select = f"select {expression.text}\n as result from {table}"
-            return column_of(select, expression.values, keeps_decimals=keeps_decimals)
+            return columns_of([inputs.selected], table, inputs.expression.values)[0]
 
     try:
         return query(columns)
     except BinderError:
-        if not any(map(_is_zoned_ns, used_types)):
+        if not inputs.uses(_is_zoned_ns):
             raise
     return query({name: map_leaves(col, _is_zoned_ns, _in_us) for name, col in columns.items()})
 
@@ -175,7 +283,7 @@ def explained(expression: Expression, used: Mapping[Path, Column]) -> Iterator[N
     """Convert errors to a `JobError` that lists the `used` fields' types and a remedy."""
     try:
         yield
-    except (Error, OSError, *UNFIT) as error:  # Arrow's streams raise OSError
+    except _ERRORS as error:
         kinds = {path: column.type for path, column in used.items()}
         listing = ", ".join(f"{dotted(path)} is {type_name(kind)}" for path, kind in kinds.items())
         raise JobError(
@@ -185,6 +293,8 @@ def explained(expression: Expression, used: Mapping[Path, Column]) -> Iterator[N
 
 
 def _remedy(error: Exception, used: Mapping[Path, Any]) -> str:
+    if "Recursion level" in str(error):
+        return "; a field is nested too deeply for SQL: use a function instead"
     has_texts = any(family(kind) == "text" for kind in used.values())
     # Don't suggest try(...) here, because it would make every row null.
     if "convert string" in str(error) and not has_texts:

@@ -59,7 +59,8 @@ class FieldType:
             return column
         typed = retype(Hint({} if self.only is None else names_of({"": self.only})), "", column)
         if types.is_null(typed.type):
-            return column
+            are_decimals = types.is_decimal(column.type) and types.is_decimal(self.of_nulls)
+            return pyarrow.nulls(len(column), self.of_nulls) if are_decimals else column
         try:
             return typed if typed.type in self._exact else with_usual_digits(typed)
         except UNFIT:
@@ -103,6 +104,6 @@ def example_row(columns: Mapping[str, Column]) -> dict[str, Any]:
 def _example(kind: Any) -> Any:
     if types.is_struct(kind):
         return {field.name: _example(field.type) for field in kind}
-    if family(kind) == "list":
+    if kind.num_fields and family(kind) == "list":
         return [_example(kind.value_type)]
     return None if types.is_null(kind) else True

@@ -38,6 +38,19 @@ def branches(paths: Paths) -> Mapping[str, Paths]:
     return {first: tuple(tails) for first, tails in rests.items()}
 
 
+class NameIndex:
+    """Field names, indexed by their lower-case form so that a wide row is not searched."""
+
+    def __init__(self, names: Iterable[str]) -> None:
+        self._by_lower: dict[str, list[str]] = {}
+        for name in names:
+            self._by_lower.setdefault(lower(name), []).append(name)
+
+    def of(self, lower_names: Iterable[str]) -> list[str]:
+        """Return the field names that these lower-case names of an expression refer to."""
+        return [name for sought in lower_names for name in self._by_lower.get(sought, ())]
+
+
 def spelling(name: str, names: Iterable[str]) -> str | None:
     """Return the entry of `names` that matches the lower-case `name`, or None.
 
@@ -76,8 +89,11 @@ class Search:
         for row in rows:
             if not self.missing:
                 return
-            for path in [path for path in self.missing if self._has(row, path, 0)]:
-                del self.missing[path]
+            index = NameIndex(row)
+            for path in list(self.missing):
+                matching = {name: row[name] for name in index.of(path[:1])}
+                if self._has(matching or row, path, 0):
+                    del self.missing[path]
 
     def nearest(self, path: Path) -> str | None:
         """Return the existing field most similar to a missing `path`, in SQL syntax, if any."""

@@ -14,7 +14,7 @@ from mapreduce.data import sql
 from mapreduce.data.columnar.tables import Column
 from mapreduce.data.formats.tabular import Row
 from mapreduce.data.sql.expression import Expression
-from mapreduce.data.sql.paths import Path, Search, dotted, lower
+from mapreduce.data.sql.paths import NameIndex, Path, Search, dotted, lower
 from mapreduce.errors import JobError
 
 
@@ -27,6 +27,7 @@ class NameCheck:
 
     def __init__(self, subject: str, expressions: Iterable[Expression], context: Context) -> None:
         self._named_by = {path: expr for expr in expressions for path in expr.paths}
+        self._numbers = {path: number for number, path in enumerate(self._named_by)}
         self._search = Search(self._named_by)
         self.subject = f"{zlib.crc32(ascii(subject).encode()):08x}"
         self._context = context
@@ -43,8 +44,12 @@ class NameCheck:
             )
 
     def look_at_columns(self, columns: Mapping[str, Column]) -> None:
-        if self._search.missing:
-            self.look_at_rows([sql.input_types.example_row(columns)])
+        if not (sought := {path[0] for path in self._search.missing}):
+            return
+        used = {name: columns[name] for name in NameIndex(columns).of(sought)}
+        # The other columns matter only as suggestions for a missing field.
+        has_all = sought == set(map(lower, used))
+        self.look_at_rows([sql.input_types.example_row(used if has_all else columns)])
 
     def finish(self, schemas: Sequence[Columns]) -> None:
         """Look for still-missing fields in the input's `schemas`, after the last row."""
@@ -73,7 +78,7 @@ class NameCheck:
             raise
 
     def _subject_of(self, path: Path) -> str:
-        return f"{self.subject}.{list(self._named_by).index(path)}"
+        return f"{self.subject}.{self._numbers[path]}"
 
     def _complaint(self, path: Path) -> str:
         expression = self._named_by[path]

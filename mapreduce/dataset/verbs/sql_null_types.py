@@ -18,7 +18,7 @@ from mapreduce.columns.known_types import ColumnTypes
 from mapreduce.columns.sightings import Sighting
 from mapreduce.data import sql
 from mapreduce.data.sql.expression import Expression
-from mapreduce.data.sql.paths import lower
+from mapreduce.data.sql.paths import NameIndex, lower
 
 
 class NullTypeReport:
@@ -36,11 +36,12 @@ class NullTypeReport:
 
         `values_of` returns the values that a field has in the batch.
         """
-        for name, placeholder in unite(known.rows).items():
-            if not placeholders.is_placeholder(placeholder):
-                continue
-            vague = placeholders.vague_for(placeholder)
-            for number in range(len(self._expressions)):
+        columns = unite(known.rows)
+        index = NameIndex(name for name in columns if placeholders.is_placeholder(columns[name]))
+        for number, expression in enumerate(self._expressions):
+            for name in index.of(expression.fields):
+                placeholder = columns[name]
+                vague = placeholders.vague_for(placeholder)
                 if self._matters(number, name, placeholders.GUESSES[vague]):
                     self._report(number, name, placeholder)
                     if vague == placeholders.ANY_DECIMAL:
@@ -48,9 +49,7 @@ class NullTypeReport:
                         self._report(number, name, widest)
 
     def _depends_on_null_type(self, number: int, name: str, kind: str) -> bool:
-        expression = self._expressions[number]
-        is_used = lower(name) in expression.fields
-        return is_used and sql.evaluation.depends_on_null_type(expression, name, kind)
+        return sql.evaluation.depends_on_null_type(self._expressions[number], name, kind)
 
     def _report(self, number: int, name: str, placeholder: str) -> None:
         kind = placeholders.GUESSES.get(placeholder, placeholders.usual_type(placeholder))

@@ -12,16 +12,17 @@ from mapreduce.columns.kind_conflicts import Seen
 from mapreduce.columns.known_types import ColumnTypes
 from mapreduce.columns.sightings import Sighting
 from mapreduce.data.sql.expression import Expression
-from mapreduce.data.sql.paths import lower
+from mapreduce.data.sql.paths import NameIndex, lower
 
 
 def report(
     subject: str, expressions: Iterable[Expression], known: ColumnTypes, context: Context
 ) -> None:
     """Report the types of the fields whose numeric type can change an expression's result."""
+    index = NameIndex(known.columns)
     for number, expression in enumerate(expressions):
         uses = dict(expression.uncast)
-        for name in (name for name in known.columns if lower(name) in uses):
+        for name in index.of(uses):
             kinds = {_kind(kind, uses[lower(name)]) for kind in known.certain_types(name)} - {""}
             Sighting(
                 kinds=tuple(Seen(repr(name), kind) for kind in sorted(kinds)),

@@ -2,13 +2,13 @@
 
 import functools
 import itertools
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
 from mapreduce.api import Context
 from mapreduce.columns.exact_columns import OTHERS, UNREAD, Columns
-from mapreduce.columns.known_types import NO_TYPES, ColumnTypes, KnownTypes
+from mapreduce.columns.known_types import NO_HINT, NO_TYPES, ColumnTypes, Hint, KnownTypes
 from mapreduce.data import columnar, sql
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import Column, ItemTable, NeedsRows
@@ -96,10 +96,7 @@ class UsesSql(batches.MakesTimes):
             names.look_at_columns(table.row())
             schemas, doubtful = inputs_of_batch(functools.partial(_first_value, table))
             with names.suggesting():
-                results = [
-                    sql.evaluation.of_table(expr, table, schemas, doubtful)
-                    for expr in self.expressions
-                ]
+                results = sql.evaluation.of_table(self.expressions, table, schemas, doubtful)
             return self._table_with(self._with_blanks(table), results)
 
         def of_rows(items: Items) -> Items:
@@ -108,21 +105,20 @@ class UsesSql(batches.MakesTimes):
                 names.look_at_rows(rows)
                 schemas, doubtful = inputs_of_batch(functools.partial(_values_in, rows))
                 with names.suggesting():
-                    results = [
-                        sql.by_rows.evaluate(
-                            expr, rows, schemas, warn, doubtful, in_pandas=self.in_pandas
-                        )
-                        for expr in self.expressions
-                    ]
+                    results = sql.by_rows.evaluate(
+                        self.expressions, rows, schemas, warn, doubtful, in_pandas=self.in_pandas
+                    )
                 yield from self._items_with(batch, results)
 
-        def to_the_end(results: Items) -> Items:
-            yield from results
+        def finish() -> Items:
             names.finish(inputs()[0])
+            yield from ()
 
         if isinstance(items, TableStream):
-            return TableStream(to_the_end(items.map(of_table, of_rows).parts), context)
-        return to_the_end(of_rows(items))
+            return TableStream(
+                itertools.chain(items.map(of_table, of_rows).parts, finish()), context
+            )
+        return itertools.chain(of_rows(items), finish())
 
     def columns_after(self, columns: Columns) -> Columns:
         return {**columns, **dict.fromkeys(self._unused(columns), UNREAD)}
@@ -181,28 +177,33 @@ class WithColumns(UsesSql):
         return following.minus(self.names).union(self.looks_at)
 
     def columns_after(self, columns: Columns) -> Columns:
-        kinds = (sql.evaluation.result_type(expr, columns) for expr in self.expressions)
+        kinds = sql.evaluation.result_types(self.expressions, columns)
         return {**super().columns_after(columns), **dict(zip(self.names, kinds))}
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        replaced = frozenset(self.names)
+
         def with_hints(known: ColumnTypes) -> ColumnTypes:
             assumed = {name: kind for hint in known.hints for name, kind in hint.assumed.items()}
             new = [sql.input_types.hint(row, self._certain(row, assumed)) for row in known.rows]
-            kept = (hint.of_columns(lambda name: name not in self.names) for hint in known.hints)
-            return replace(known, hints=[*kept, *new])
+            kept = (hint.of_columns(lambda name: name not in replaced) for hint in known.hints)
+            # Separate hints would pile up in a long chain, and each operation would copy them all.
+            pairs = itertools.zip_longest(kept, new, fillvalue=NO_HINT)
+            return replace(known, hints=list(itertools.starmap(Hint.plus, pairs)))
 
         return KnownTypes(types, change=with_hints)
 
-    def _certain(self, after: Columns, assumed: Columns) -> Iterator[str]:
-        """Yield the output fields whose type in `after` does not follow from an assumed type."""
-        for name, expression in zip(self.names, self.expressions):
-            is_derived = (
-                not expression.is_cast
-                and any(lower(field) in expression.fields for field in assumed)
-                and after[name] == sql.evaluation.result_type(expression, {**after, **assumed})
-            )
-            if not is_derived:
-                yield name
+    def _certain(self, after: Columns, assumed: Columns) -> list[str]:
+        """Return the output fields whose type in `after` does not follow from an assumed type."""
+        fields = set(map(lower, assumed))
+        doubted = {
+            name: expression
+            for name, expression in zip(self.names, self.expressions)
+            if not expression.is_cast and not fields.isdisjoint(expression.fields)
+        }
+        kinds = sql.evaluation.result_types(list(doubted.values()), {**after, **assumed})
+        if_assumed = dict(zip(doubted, kinds))
+        return [name for name in self.names if if_assumed.get(name) != after[name]]
 
     def _items_with(self, items: list[Any], results: Sequence[list[Any]]) -> Items:
         rows = [as_row(item).copy() for item in items]
@@ -233,8 +234,8 @@ def _batches(items: Items) -> Items:
     """
     size, budget_bytes = batches.limits(None)
     items = itertools.chain(items)  # both calls below must share one iterator
-    yield from batches.lists(itertools.islice(items, size), size, budget_bytes)
-    yield from batches.lists(items, BATCH_ROWS, budget_bytes)
+    first = batches.lists(itertools.islice(items, size), size, budget_bytes)
+    return itertools.chain(first, batches.lists(items, BATCH_ROWS, budget_bytes))
 
 
 def filtering(condition: str, values: Values | None) -> SqlFilter:

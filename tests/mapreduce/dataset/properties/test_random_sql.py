@@ -108,8 +108,8 @@ def test_sql_result_for_untyped_row_does_not_depend_on_other_rows(seed):
     generator = random.Random(seed)
     rows = [{generator.choice("xxXy"): any_value(generator)} for _ in range(50)]
     shown = sql.parsing.parse("{'type': typeof(x), 'text': x::text, 'value': x}", {})
-    alone = [sql.by_rows.evaluate(shown, [row], [])[0] for row in rows]
-    assert repr(sql.by_rows.evaluate(shown, rows, [])) == repr(alone)
+    alone = [sql.by_rows.evaluate([shown], [row], [])[0][0] for row in rows]
+    assert repr(sql.by_rows.evaluate([shown], rows, [])[0]) == repr(alone)
 
 
 NULLABLE_FORMS = (
@@ -140,6 +140,6 @@ def test_rows_with_nulls_give_same_sql_result_batched_as_alone(seed):
         for _ in range(12):
             row = fields() | {"who": generator.choice([None, fields(), fields()])}
             with contextlib.suppress(JobError):
-                alone += sql.by_rows.evaluate(parsed, [row], [])
+                alone += sql.by_rows.evaluate([parsed], [row], [])[0]
                 rows.append(row)
-        assert repr(sql.by_rows.evaluate(parsed, rows, [])) == repr(alone), (parsed, rows)
+        assert repr(sql.by_rows.evaluate([parsed], rows, [])[0]) == repr(alone), (parsed, rows)

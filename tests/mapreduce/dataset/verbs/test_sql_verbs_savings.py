@@ -7,7 +7,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from mapreduce import Dataset
-from mapreduce.data.sql import database
+from mapreduce.data.sql import database, evaluation
 from mapreduce.data.sql.evaluation import evaluate
 from mapreduce.data.sql.parsing import parse
 from mapreduce.engine.plan import plan_version
@@ -71,3 +71,49 @@ def test_query_is_correct_after_its_cached_view_is_evicted():
     for number in [*range(database.MAX_KEPT + 3)] * 2:
         column = [{f"field {number}": number}]
         assert computed("a", a=column) == column
+
+
+@pytest.mark.parametrize("as_table", [True, False])
+def test_expressions_of_with_columns_share_a_query(as_table, monkeypatch):
+    sizes, table_of = [], evaluation.table_of
+    monkeypatch.setattr(
+        evaluation, "table_of", lambda named, size: sizes.append(size) or table_of(named, size)
+    )
+    rows = [{f"f{number}": row + number for number in range(20)} for row in range(3)]
+    source = Dataset.from_arrow(pa.Table.from_pylist(rows))
+    doubled = (source if as_table else source.map(dict)).with_columns(
+        {name: f"{name} * $factor -- scaled" for name in rows[0]}, values={"factor": 2}
+    )
+    assert doubled.collect(**INLINE) == [{name: 2 * row[name] for name in row} for row in rows]
+    assert list(filter(None, sizes)) == [3]
+
+
+EXPRESSIONS = [
+    *("coalesce(none, 0)", "coalesce(none, 'x')", "none + 1", "typeof(none)", "none.inner"),
+    *("n * 1.19", "n * 1.19::decimal(9, 2)", "n::hugeint", "to_days(n::int)", "result_0"),
+    *("[n + 1 for n in list]", "list is null", "list[1]", "try(text::int)", "$p || n", "$p::int"),
+    "if(text = 'x', 0, text::int)",
+]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("as_table", [True, False])
+@pytest.mark.parametrize("needs_retry", [[], ["date '2024-01-01' + coalesce(none, 30)"]])
+def test_shared_query_gives_each_expression_its_own_result(as_table, needs_retry):
+    table = pa.table({"n": [1, None], "none": [None] * 2, "list": [[5], None], "text": ["7", "x"]})
+    source = Dataset.from_arrow(table.append_column("result_0", [[8, 9]]))
+    source = source if as_table else source.map(dict)
+
+    def results(texts):
+        added = source.with_columns({f"={text}": text for text in texts}, values={"p": "3"})
+        rows = added.collect(**INLINE)
+        return [repr([row[f"={text}"] for row in rows]) for text in texts]
+
+    texts = EXPRESSIONS + needs_retry
+    assert results(texts) == [results([text])[0] for text in texts]
+
+
+def test_error_in_a_shared_query_names_its_expression():
+    rows = Dataset.from_items([{"a": 1, "b": "x"}])
+    with pytest.raises(JobError, match=r"can't compute b::int: .*\(b is string\)"):
+        rows.with_columns({"c": "a + 1", "d": "b::int", "e": "a + 2"}).collect(**INLINE)
