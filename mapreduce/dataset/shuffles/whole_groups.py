@@ -19,10 +19,9 @@ from mapreduce.data.formats import tabular
 from mapreduce.dataset.base import remembered
 from mapreduce.dataset.base.batch_formats import CONVERSIONS, empty_times, group_frames, row_tables
 from mapreduce.dataset.base.fields import Field, key_in
-from mapreduce.dataset.base.function_results import ConvertsResults
 from mapreduce.dataset.base.operations import Aliasing, Call, Items, OnTables, TypesAround, fail
 from mapreduce.dataset.shuffles import group_results
-from mapreduce.dataset.verbs.batches import MakesTimes
+from mapreduce.dataset.verbs.batches import ReturnsTables
 from mapreduce.dataset.verbs.functions import watched
 from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 from mapreduce.errors import JobError
@@ -41,7 +40,7 @@ class _Neighbours(NamedTuple):
 
 
 @dataclass(frozen=True)
-class MapWholeGroups(Call, MakesTimes, ConvertsResults):
+class MapWholeGroups(Call, ReturnsTables):
     """Calls the user's function with the key and all rows of each group in a reduce task."""
 
     sort: Field | None
@@ -141,7 +140,7 @@ class MapWholeGroups(Call, MakesTimes, ConvertsResults):
                 continue
             limit = 1 if kind is group_results.TABLE else MAX_FRAMES
             for table in self._tables(alike, limit, like, context):
-                if len(table := self._noted(table, like, types, context)):
+                if len(table := self._noted(table, like, self.batch_format, types, context)):
                     yield self._part_of(table, context)
 
     def _items(
@@ -151,7 +150,7 @@ class MapWholeGroups(Call, MakesTimes, ConvertsResults):
 
         def rows_of(result: Any) -> Items:
             [table] = self._convert([(key, result)], like, context)
-            table = self._noted(table, like, types, context)
+            table = self._noted(table, like, self.batch_format, types, context)
             rows: Items = row_tables().rows_of(table, in_pandas=self.in_pandas)
             return rows
 
@@ -159,13 +158,6 @@ class MapWholeGroups(Call, MakesTimes, ConvertsResults):
         if self.batch_format == "list":
             return self._list_items(items, context)
         return self._table_items(items, self.batch_format, rows_of, types.after)
-
-    def _noted(self, table: Any, like: Any, types: TypesAround, context: Context) -> Any:
-        """Record the types of a returned table, and return it without guessed time zones."""
-        if like is not None:
-            table = empty_times().untyped(table, like, types.before.value)
-        self._note(table, types.after, context, types.before.value)
-        return table
 
     def _tables(self, calls: Items, limit: int, like: Any, context: Context) -> Items:
         count = 1

@@ -7,15 +7,15 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from mapreduce.api import Context
-from mapreduce.columns.exact_columns import NO_TYPE
-from mapreduce.columns.known_types import NO_TYPES, ColumnTypes, KnownTypes
+from mapreduce.columns.exact_columns import Columns
+from mapreduce.columns.known_types import ColumnTypes, KnownTypes
 from mapreduce.data import batching, columnar
 from mapreduce.data.columnar.stream import Part, TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats import by_ending, tabular
 from mapreduce.data.formats.wanted import ALL
 from mapreduce.dataset.base import remembered
-from mapreduce.dataset.base.batch_formats import CONVERSIONS, assumed_types, row_tables
+from mapreduce.dataset.base.batch_formats import CONVERSIONS, assumed_types, empty_times, row_tables
 from mapreduce.dataset.base.function_results import ConvertsResults
 from mapreduce.dataset.base.operations import (
     MAX_HINTS,
@@ -34,6 +34,7 @@ from mapreduce.dataset.verbs.functions import watched
 from mapreduce.engine.shuffle.columns import Results
 
 DEFAULT_SIZE = 1024
+NO_COLUMNS: Columns = {}
 
 
 def limits(size: int | None) -> tuple[int, int]:
@@ -44,11 +45,9 @@ def limits(size: int | None) -> tuple[int, int]:
 def lists(items: Items, size: int, budget_bytes: int = 0) -> Iterator[list[Any]]:
     """Group items into lists of `size`, or shorter lists if they exceed `budget_bytes`."""
     if budget_bytes:
-        yield from batching.batches(items, size, budget_bytes)
-        return
+        return batching.batches(items, size, budget_bytes)
     items = itertools.chain(items)  # call `iter` only once: a key's values warn if re-iterated
-    while batch := list(itertools.islice(items, size)):
-        yield batch
+    return iter(lambda: list(itertools.islice(items, size)), [])
 
 
 def items_of(returned: Any) -> Any:
@@ -74,18 +73,17 @@ class MakesTimes(Operation):
     """True to use pandas' time types, as the option times="pandas" requests."""
 
     def _note(
-        self, table: Any, types: KnownTypes, context: Context, like: ColumnTypes = NO_TYPES
+        self, table: Any, types: KnownTypes, context: Context, placeholders: Columns = NO_COLUMNS
     ) -> None:
         """Record the column types of a table that the user has made.
 
-        A column without a type keeps the vague placeholder that it had in the input, `like`.
+        `placeholders` replace the types of some columns.
         """
         hint = row_tables().hint_of(table, in_pandas=self.in_pandas)
         if hint.orders and len(types.value.hints) > MAX_HINTS:
             hint = replace(hint, orders={})
         columns = row_tables().exact_columns_of(table, hint)
-        vague = {name: kind for name, kind in like.vague.items() if columns.get(name) == NO_TYPE}
-        types.add(ColumnTypes([hint], rows=[{**columns, **vague}]))
+        types.add(ColumnTypes([hint], rows=[{**columns, **placeholders}]))
         context._engine.returned_types.add(ColumnTypes([hint]))
 
     def _part_of(self, table: Any, context: Context) -> Part:
@@ -97,6 +95,30 @@ class MakesTimes(Operation):
             context._engine.reasons_for_rows.update(reason.args)
             rows: Items = row_tables().rows_of(table, in_pandas=self.in_pandas)
             return rows
+
+
+@dataclass(frozen=True)
+class ReturnsTables(MakesTimes, ConvertsResults):
+    """An operation whose function receives a batch or a group, and may return a table."""
+
+    def _noted(
+        self, table: Any, received: Any, batch_format: str, types: TypesAround, context: Context
+    ) -> Any:
+        """Record the types of a returned table, and return it without guessed time zones.
+
+        `received` is the function's argument as an Arrow table, or None if it was a list.
+        """
+        from mapreduce.data.formats.arrow import open_types  # it needs pyarrow
+
+        known = types.before.value
+        if received is not None:
+            table = empty_times().untyped(table, received, known)
+        placeholders = open_types.still_vague(table, known)
+        if self.converts_results:
+            is_arrow = batch_format == "arrow"
+            placeholders |= open_types.of_decimals(table, received if is_arrow else None, known)
+        self._note(table, types.after, context, placeholders)
+        return table
 
 
 class InBatches(Operation):
@@ -115,7 +137,7 @@ class InBatches(Operation):
 
 
 @dataclass(frozen=True)
-class MapLists(Call, InBatches, MakesTimes, Retryable, ConvertsResults):
+class MapLists(Call, InBatches, ReturnsTables, Retryable):
     size: int
     budget_bytes: int = 0
     may_grow = True
@@ -135,7 +157,7 @@ class MapLists(Call, InBatches, MakesTimes, Retryable, ConvertsResults):
             if table is None:
                 types.after.add(types.before.value.only_hints)
             else:
-                self._note(table, types.after, context)
+                table = self._noted(table, None, "list", types, context)
                 results = row_tables().rows_of(table, in_pandas=self.in_pandas)
             results = watched(results, self.function, batch, context, "batch")
             yield from self._list_items(results, context)
@@ -208,7 +230,7 @@ class FromArrow(MakesTimes):
 
 
 @dataclass(frozen=True)
-class MapTables(Call, MakesTimes, Retryable, ConvertsResults):
+class MapTables(Call, ReturnsTables, Retryable):
     size: int
     batch_format: str = "arrow"
     may_grow = True
@@ -222,22 +244,18 @@ class MapTables(Call, MakesTimes, Retryable, ConvertsResults):
         return remembered.beside_tables(types)
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
-        for table in self.apply(items, context):
-            self._note(table, types.after, context, types.before.value)
-            yield table
-
-    def apply(self, items: Items, context: Context) -> Items:
         batches = (
-            table.slice(start, self.size)
+            empty_times().typed(table.slice(start, self.size), types.before.value)
             for table in items
             for start in range(0, table.num_rows, self.size)
         )
         for batch, returned in self._calls(batches, context):
-            try:
-                for table in returned if _are_tables(returned) else [returned]:
-                    yield row_tables().as_table(self._converted(table, self.batch_format), batch)
-            except Exception as error:
-                fail_at_table(self.function, error, batch, context)
+            for result in returned if _are_tables(returned) else [returned]:
+                try:
+                    table = row_tables().as_table(self._converted(result, self.batch_format), batch)
+                except Exception as error:
+                    fail_at_table(self.function, error, batch, context)
+                yield self._noted(table, batch, self.batch_format, types, context)
 
     def _calls(self, batches: Items, context: Context) -> Iterator[tuple[Any, Any]]:
         """Yield each batch, as an Arrow table, with the function's result."""

@@ -227,3 +227,48 @@ def test_places_beyond_the_sample_never_round_a_default(ending, tmp_path, monkey
         too_few.collect(**INLINE)
     enough = prices_with_late_places(tmp_path, ending, "1.50", "2.125").with_columns(filled)
     assert enough.collect(**INLINE)[0]["price"] == Decimal("9.99")
+
+
+def same(batch):
+    return batch
+
+
+FUNCTIONS = {
+    "pandas": lambda rows: rows.map_batches(same, format="pandas"),
+    "single rows": lambda rows: rows.map_batches(same, format="pandas", size=1),
+    "arrow": lambda rows: rows.map_batches(same, format="arrow", size=1),
+    "numpy": lambda rows: rows.map_batches(same, format="numpy"),
+    "list": lambda rows: rows.map_batches(pandas.DataFrame),
+    "twice": lambda rows: FUNCTIONS["pandas"](FUNCTIONS["arrow"](rows)),
+    "groups": OPERATIONS["pandas groups"],
+}
+
+
+@pytest.mark.max_cases(quick=2)
+@pytest.mark.parametrize("function", FUNCTIONS)
+@pytest.mark.parametrize("source", ["declared CSV", "pandas"])
+def test_decimals_from_a_function_do_not_round_a_default(source, function, tmp_path):
+    rows = FUNCTIONS[function](SOURCES[source](tmp_path))
+    filled = rows.with_columns({"price": "coalesce(price, 0.125)"}).sort("id").collect(**INLINE)
+    assert [str(row["price"]) for row in filled] == ["0.125", "2.500", "0.125"]
+
+
+def test_decimal_type_that_the_user_has_chosen_is_kept():
+    widest = pyarrow.schema({"price": pyarrow.decimal128(38, 2)})
+    chosen = Dataset.from_arrow(pyarrow.table({"price": [Decimal(1)]}, widest))
+    cast = Dataset.from_items([{"price": 1}]).map_batches(lambda t: t.cast(widest), format="arrow")
+    for rows in cast, FUNCTIONS["pandas"](chosen):
+        [row] = rows.with_columns({"price": "typeof(price)"}).collect(**INLINE)
+        assert row == {"price": "DECIMAL(38,2)"}
+
+
+@pytest.mark.parametrize("name", ["naive", "zoned"])
+def test_pandas_batch_without_values_has_a_datetime_dtype(name, tmp_path):
+    def with_hour(frame):
+        return frame.assign(hour=frame[name].dt.hour)
+
+    rows = SOURCES["JSON"](tmp_path)
+    for before in rows, FUNCTIONS["single rows"](rows):
+        frame = before.map_batches(with_hour, format="pandas", size=1).to_arrow(**INLINE)
+        assert frame["hour"].to_pylist() == [None, 10, None]
+        assert frame[name].to_pylist() == [row[name] for row in ROWS]
