@@ -20,7 +20,13 @@ from pyarrow import types
 from mapreduce.data.columnar.tables import MARK, Column, ItemLayout, ItemTable, Made, NeedsRows
 from mapreduce.data.formats.arrow import column_building, columns
 from mapreduce.data.formats.arrow.column_casts import UNFIT, cast
-from mapreduce.data.formats.arrow.column_types import canonical, family, parse_type, type_name
+from mapreduce.data.formats.arrow.column_types import (
+    canonical,
+    depth_of,
+    family,
+    parse_type,
+    type_name,
+)
 from mapreduce.data.formats.arrow.columns import values as values
 
 _REFUSED = (
@@ -36,6 +42,8 @@ _WIDEST = (
 )
 _FLAT = frozenset([type(None), bool, int, float, str, Decimal, date, datetime, time])
 nulls = pyarrow.nulls
+MAX_DEPTH = 60
+"""The deepest nesting of a column. Arrow serializes 64 levels, and aggregates may add some."""
 
 
 # From the tables of files and of functions -------------------------------------------------------
@@ -71,6 +79,8 @@ def carried(name: str, column: Any, *, keeps_type: bool = False) -> Column:
     """
     if type(column) is pyarrow.NullArray:
         return column
+    if column.type.num_fields and depth_of(column.type) > MAX_DEPTH:
+        raise NeedsRows(f"the column {name!r} is nested more than {MAX_DEPTH} levels deep")
     try:
         if _is_refused(column.type):
             raise NeedsRows(f"the column {name!r} has the type {column.type}")

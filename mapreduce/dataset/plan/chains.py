@@ -16,7 +16,7 @@ from mapreduce.dataset.base.operations import (
     TypesAround,
 )
 from mapreduce.dataset.base.records import Pairs, RejectInvalid, Values
-from mapreduce.dataset.plan import column_flow, gates, random_before_split, table_path
+from mapreduce.dataset.plan import call_stack, column_flow, gates, random_before_split, table_path
 from mapreduce.dataset.shuffles import key_kinds
 from mapreduce.dataset.shuffles.aggregation import PartialRows
 from mapreduce.dataset.shuffles.joins import LookupJoin, UsesSmallSide
@@ -125,6 +125,7 @@ class _Method(OwnMethod):
         types = key_kinds.reporting_columns(context._engine.input_types, *key, context)
         aliasing = Aliasing.NONE
         operations = _for_task(self.__self__.operations, self.wanted)
+        call_stack.reserve(operations, context)
         wanted_after = self.__self__.wanted_after
         knows_input = any(first.reads_files for first in operations[:1])
         current.set_input_known(knows_input)

@@ -90,6 +90,24 @@ def family(kind: Any) -> str:
     return next(matching, None) or str(kind)
 
 
+def depth_of(kind: Any, list_levels: int = 1) -> int:
+    """Return how many structs and lists are nested in a type. A list counts `list_levels` times.
+
+    >>> [depth_of(parse_type(name)) for name in ("int8", "struct<a:int8,b:list<int8>>")]
+    [0, 2]
+    """
+    deepest = 0
+    waiting = [(kind, 0)]  # the type may be too deep for recursion
+    while waiting:
+        kind, depth = waiting.pop()
+        if types.is_nested(kind):
+            # The entries of a map are structs, which add their own level.
+            depth += 1 if types.is_struct(kind) or types.is_map(kind) else list_levels
+            deepest = max(deepest, depth)
+            waiting += ((kind.field(at).type, depth) for at in range(kind.num_fields))
+    return deepest
+
+
 def schema_of(fields: Iterable[Any]) -> Schema:
     """Return {name: type} for the fields of a struct type or a `pyarrow.Schema`."""
     return {field.name: field.type for field in fields}

@@ -16,7 +16,7 @@ from mapreduce.data.formats.arrow import (
     row_tables,
     table_frames,
 )
-from mapreduce.data.formats.arrow.column_types import canonical
+from mapreduce.data.formats.arrow.column_types import canonical, depth_of
 from mapreduce.errors import JobError
 
 MIN_ROWS = 1024
@@ -46,6 +46,12 @@ def blocks_of(data: Any, rows: int | None) -> list[bytes]:
         ) from None
     if len(set(names := table.column_names)) < len(names):
         raise JobError(f"rows are dicts, so each column needs its own name: {names}")
+    for field in table.schema:
+        if depth_of(field.type) > table_frames.MAX_DEPTH:
+            raise JobError(
+                f"the column {field.name!r} is nested more than {table_frames.MAX_DEPTH} levels "
+                "deep, so Arrow can't send it to tasks: pass table.to_pylist() to from_items"
+            )
     usual = max(MIN_ROWS, -(-len(table) // TASKS))
     rows = rows or min(usual, batching.fitting(len(table), table.nbytes))
     slices = (table.slice(start, rows) for start in range(0, len(table) or 1, rows))

@@ -174,6 +174,11 @@ _hint_for = functools.lru_cache(maxsize=16)(hint_for)  # called for each batch
 def _fitting(name: object) -> Iterator[None]:
     try:
         yield
+    except RecursionError:
+        raise JobError(
+            f"the values of {name!r} are nested too deeply for a table: convert them to strings "
+            "with json.dumps, or leave the field out"
+        ) from None
     except column_casts.UNFIT as error:
         raise JobError(
             f"the values of {name!r} don't fit into one column of a table: {error}; give them one "

@@ -16,6 +16,8 @@ from mapreduce.data.formats.arrow.tables import PAIRS, TablePairs
 from mapreduce.data.formats.contract import Batch, TableBatch
 from mapreduce.errors import BadPair, BadRecord
 
+MAX_DEPTH = 63
+"""The deepest nesting of a column that Arrow serializes."""
 _PLAIN_TYPES = (
     (types.is_integer, pyarrow.int64()),
     (types.is_floating, pyarrow.float64()),

@@ -21,6 +21,7 @@ from mapreduce.data.formats.arrow.column_types import (
     Schema,
     canonical,
     common_schema,
+    depth_of,
     parse_type,
     schema_of,
     storable,
@@ -42,6 +43,8 @@ from mapreduce.errors import BadRecord
 
 ROW_GROUP_BYTES = 32 << 20
 """The approximate size of a row group in memory. Pairs are buffered until they have this size."""
+MAX_DEPTH = 98
+"""The deepest nesting that pyarrow reads. Its 100 levels include the row and the value."""
 _REWRITTEN_ROWS = 1 << 20
 
 Columns = Mapping[str, Any]
@@ -334,6 +337,7 @@ class _File:
             complete = with_guesses(self.schema, self.guesses)
             self.guessed += [name for name in complete if complete[name] != self.schema[name]]
             self._widen(complete)
+            _check_depth(self.schema)
         stored = {name: storable(kind) for name, kind in self.schema.items()}
         schema = pyarrow.schema(stored)
         pending = (cast_fields(columns, stored, rows) for columns, rows in self._pending)
@@ -357,6 +361,16 @@ class _File:
             raise BadRecord(f"Parquet can't store {column}: {error}; {REMEDY}") from None
         self._pending = []
         self._pending_bytes = 0
+
+
+def _check_depth(schema: Schema) -> None:
+    for name, kind in schema.items():
+        if (depth := depth_of(kind, list_levels=2)) > MAX_DEPTH:
+            raise BadRecord(
+                f"the column {name!r} is nested {depth} levels deep, where a list counts as two, "
+                f"and Parquet readers accept only {MAX_DEPTH}: convert it to a string with "
+                "json.dumps, or use the output format `jsonlines`"
+            )
 
 
 def _refused(name: str, column: Any) -> str:
