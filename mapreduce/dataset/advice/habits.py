@@ -94,7 +94,10 @@ NAMES = {
     # Rows and fields
     "query where": _lines(_FILTER, 'ds.filter("price > $least", values={"least": 5})'),
     "isin between": "ds.filter(\"town in ('Oslo', 'Rome') and price between 5 and 10\")",
-    "dropna drop_nulls notna notnull na": 'ds.filter("price is not null")',
+    "dropna drop_nulls notna notnull na": _lines(
+        'ds.filter("price is not null")',
+        "ds.filter(\"town != ''\")  # a CSV file's empty strings are not null",
+    ),
     "isna isnull null_count": 'ds.filter("price is null").count()',
     "fillna fill_null": 'ds.with_columns({"price": "coalesce(price, 0)"})',
     "assign with_column add_column insert eval select_expr col lit str": _WITH_COLUMNS,
