@@ -22,6 +22,7 @@ from dynamo.files.manifest import SEALED
 from dynamo.store import Store
 from dynamo.system import lookup
 from mapreduce.data import inputs
+from mapreduce.data.held_files import open_safely
 from mapreduce.data.inputs import InputSpec, Slice, uploads
 from mapreduce.data.locations import ITEMS, SUCCESS, is_url, links
 from mapreduce.data.slices import Source
@@ -172,5 +173,5 @@ def change_stamp(path: str, began_ns: int | None) -> str:
 
 
 def content_digest(path: str) -> str:
-    with Path(path).open("rb") as file:
+    with open_safely(path) as file:
         return hashlib.file_digest(file, "sha256").hexdigest()

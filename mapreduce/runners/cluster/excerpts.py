@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, BinaryIO
 
+from mapreduce.data.held_files import open_safely
 from mapreduce.data.slices import COMPLETE, Missing
 
 FILE_BYTES = 16 << 10
@@ -34,7 +35,7 @@ def missing_ranges(sizes: Iterable[int], first_bytes: int) -> Iterator[Missing]:
 
 def opened(path: Path, missing: Missing) -> BinaryIO:
     """Open a file for reading, skipping the byte range `missing`."""
-    file = path.open("rb")
+    file = open_safely(path)
     return file if missing == COMPLETE else io.BufferedReader(_Excerpt(file, missing))
 
 

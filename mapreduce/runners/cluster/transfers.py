@@ -22,6 +22,7 @@ from dynamo.files.publishing import successes_last
 from dynamo.files.smallfiles import in_batches, write_many
 from dynamo.store import Store
 from dynamo.system.threads import ThreadPool
+from mapreduce.data.held_files import open_safely
 from mapreduce.data.slices import COMPLETE, Missing
 from mapreduce.runners.bars import copy_bar
 from mapreduce.runners.cluster import excerpts, outages
@@ -42,7 +43,7 @@ class Upload(msgspec.Struct, frozen=True):
     size_bytes: int
 
     def open(self) -> BinaryIO:
-        return self.source.open("rb")
+        return open_safely(self.source)
 
     def read(self) -> bytes:
         with self.open() as file:

@@ -27,6 +27,7 @@ import mapreduce.runners.spark.tasks as spark_tasks
 from dynamo.store import MemoryStore
 from dynamo.system import atomic, lookup
 from dynamo.system.interrupts import OneLineInterrupt
+from mapreduce.data.held_files import open_safely
 from mapreduce.data.outputs import is_remote
 from mapreduce.data.outputs.parts import tag_for
 from mapreduce.data.outputs.tree import temporary_folder
@@ -298,13 +299,15 @@ def _add_file(spark: "SparkContext", path: Path) -> str:
     """
     from pyspark import SparkFiles
 
-    with path.open("rb") as file:
+    with open_safely(path) as file:
         name = hashlib.file_digest(file, "sha256").hexdigest()
-    copy = Path(SparkFiles.getRootDirectory(), "side-files", name).absolute()
-    if not lookup.exists(copy):
-        copy.parent.mkdir(exist_ok=True)
-        with atomic.replacing(copy) as partial:
-            shutil.copy(path, partial)
+        copy = Path(SparkFiles.getRootDirectory(), "side-files", name).absolute()
+        if not lookup.exists(copy):
+            copy.parent.mkdir(exist_ok=True)
+            file.seek(0)
+            with atomic.replacing(copy) as partial, partial.open("wb") as target:
+                shutil.copyfileobj(file, target)
+                shutil.copymode(path, partial)
     spark.addFile(copy.as_uri())
     return name
 

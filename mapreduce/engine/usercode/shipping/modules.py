@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import shutil
 import tempfile
 import zipfile
 from collections.abc import Iterable, Iterator
@@ -11,6 +12,7 @@ from pathlib import Path
 import msgspec
 
 from dynamo.system import lookup
+from mapreduce.data.held_files import open_safely
 from mapreduce.engine.plan.specs import JobSpec, SideFile
 from mapreduce.engine.usercode.shipping.imports import modules_beside
 from mapreduce.engine.usercode.shipping.sidefiles import importable, unpacked
@@ -77,11 +79,18 @@ def _zipped(module: SideFile, folder: Path) -> SideFile:
             f"{module.path!r} is not a module: give a .py file, the folder of a package, or a zip"
         )
     archive = folder / f"{name}.zip"
-    # In container images and reproducible builds, files may have dates that a zip can't store.
-    with zipfile.ZipFile(archive, "w", zipfile.ZIP_DEFLATED, strict_timestamps=False) as written:
+    with zipfile.ZipFile(archive, "w") as written:
         for file in [path] if lookup.is_file(path) else package_files(path, module.code_only):
-            written.write(file, name / file.relative_to(path))
+            _add(written, file, name / file.relative_to(path))
     return SideFile(name=archive.name, path=str(archive))
+
+
+def _add(archive: zipfile.ZipFile, file: Path, name: Path) -> None:
+    # In container images and reproducible builds, files may have dates that a zip can't store.
+    entry = zipfile.ZipInfo.from_file(file, name, strict_timestamps=False)
+    entry.compress_type = zipfile.ZIP_DEFLATED
+    with open_safely(file) as source, archive.open(entry, "w") as target:
+        shutil.copyfileobj(source, target)
 
 
 def _is_importable(name: str, target: Path) -> bool:

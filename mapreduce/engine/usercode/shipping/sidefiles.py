@@ -23,6 +23,7 @@ from dynamo import files
 from dynamo.errors import DynamoError, FileMissing
 from dynamo.store import Store
 from dynamo.system import atomic, lookup
+from mapreduce.data.held_files import open_safely
 from mapreduce.data.inputs import Files
 from mapreduce.data.locations import JOBS, with_home
 from mapreduce.engine.plan.specs import JobSpec, SideFile
@@ -95,7 +96,7 @@ def uploaded(spec: JobSpec, store: Store) -> JobSpec:
 
 def _uploaded(side: SideFile, folder: str, store: Store) -> SideFile:
     path = f"{folder}/{side.name}"
-    with Path(side.path).open("rb") as file:
+    with open_safely(side.path) as file:
         digest = hashlib.file_digest(file, "sha256").hexdigest()
         file.seek(0)
         files.write(store, path, file)

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from dynamo.system import lookup
+from mapreduce.data.held_files import open_safely, read_safely
 from mapreduce.engine.usercode.shipping.ownership import is_own_file
 
 MISSING = "missing"
@@ -80,7 +81,7 @@ def version(path: str) -> str:
         if stat.S_ISDIR(status.st_mode):
             content = ascii(sorted(os.listdir(path))).encode()  # noqa: PTH208
         elif _is_compared(status):
-            content = Path(path).read_bytes()
+            content = read_safely(path)
         else:
             return stamp(path)
     except (OSError, ValueError):
@@ -106,7 +107,7 @@ def digest_of_code(places: Iterable[str | Path]) -> str:
 
 def file_digest(path: str | Path) -> str:
     """Return a file's SHA-256 digest in hexadecimal."""
-    with Path(path).open("rb") as file:
+    with open_safely(path) as file:
         return hashlib.file_digest(file, "sha256").hexdigest()
 
 

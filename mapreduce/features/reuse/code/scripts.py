@@ -13,6 +13,7 @@ from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
 
 from dynamo.system import lookup
+from mapreduce.data.held_files import open_safely, read_safely
 from mapreduce.engine.usercode.executables.streaming import Executable
 from mapreduce.engine.usercode.shipping.imports import named_by
 from mapreduce.engine.usercode.shipping.modules import package_files, with_sibling_modules
@@ -172,7 +173,7 @@ def _folders_in(text: str) -> list[Path]:
 
 def _text_of(path: Path) -> str:
     """Return a small text file's content without its comment lines, which may mention anything."""
-    content = path.read_bytes() if path.stat().st_size <= _SCRIPT_BYTES else b""
+    content = read_safely(path) if path.stat().st_size <= _SCRIPT_BYTES else b""
     text = "" if b"\0" in content else content.decode(errors="replace")
     return re.sub(r"(?m)^\s*#(?!!|\s*include).*", "", text)
 
@@ -184,7 +185,7 @@ def _is_file(path: Path) -> bool:
 def _is_script(path: Path) -> bool:
     if not (_is_file(path) and is_data(str(path))):
         return False
-    with path.open("rb") as file:
+    with open_safely(path) as file:
         return path.suffix in _SUFFIXES or file.read(2) == b"#!"
 
 
