@@ -321,15 +321,15 @@ def cluster_of(option: Cluster | str | os.PathLike[str] | None) -> Cluster:
 
 @contextlib.contextmanager
 def _noting_local_inputs(spec: JobSpec) -> Iterator[None]:
-    """Add advice to the error for an input that is not in the store but exists locally."""
+    """Give advice in the error for an input that is not in the store but exists locally."""
     try:
         yield
     except DynamoError as error:
         for path in (source.path for source in spec.inputs if source.path.startswith("/")):
             if f"no input {path!r}" in str(error) and _is_local(path):
-                error.add_note(
-                    "on a cluster, paths that begin with / are in the store; to upload the local "
-                    f"one, give its relative path, {os.path.relpath(path)!r}"
+                error.args = (
+                    f"no input {path!r} in the store, but on this machine: to upload the local "
+                    f"one, give its relative path, {os.path.relpath(path)!r}",
                 )
         raise
 
