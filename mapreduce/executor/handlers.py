@@ -36,6 +36,7 @@ from mapreduce.features.diagnostics.metering import Meter
 from mapreduce.features.environments import masking
 from mapreduce.features.environments.requirements import InstallTask
 from mapreduce.features.outcomes import FullResult
+from mapreduce.features.remembering import places
 from mapreduce.features.reuse.code.messages import FingerprintTask, LookTask
 from mapreduce.features.skipping.record_ranges import SomeRecords, all_records
 from mapreduce.features.skipping.selection import SelectedTask
@@ -59,11 +60,18 @@ class Host(NamedTuple):
     next_update: Callable[[], MapOutputUpdate] | None = None
     tell: Callable[[str], None] = print
     """Receives progress lines while the job's requirements are installed."""
+    is_remote: bool = False
+    """True if the process may be on another machine than the program, although `files` is local."""
 
 
 def dispatch(host: Host, subjob: SubjobSpec, task: Task) -> FullResult:
     """Call the function for the task's kind. Raises as `attempts.run_attempt` does."""
-    return _HANDLERS[type(task)](host, subjob, task)
+    is_on_cluster = host.files == "store"
+    store = host.store if is_on_cluster and not subjob.spec.caller else None
+    with places.in_task(
+        subjob.spec, host.scratch, store, is_remote=is_on_cluster or host.is_remote
+    ):
+        return _HANDLERS[type(task)](host, subjob, task)
 
 
 def _run_map_or_reduce(

@@ -200,7 +200,7 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     outage: OutageKind | None = None
     """Set if the attempt failed because the store could not serve one of the engine's calls."""
     is_input_changed: bool = False
-    """True if the attempt failed because its input changed or is damaged, not on a bad record."""
+    """True if no record is to blame: the input changed or is damaged, or see `TaskError`."""
     is_final: bool = False
     """True if the failure ends the job, without further attempts."""
     usage: Usage | None = None

@@ -11,6 +11,7 @@ from mapreduce.engine.processes import inheritance
 from mapreduce.engine.usercode.shipping import recursion
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.errors import JobError
+from mapreduce.features.remembering import places
 from mapreduce.runners import display
 from mapreduce.runners.local import pipes
 from mapreduce.runners.result import OutputKind, Progress, RunResult
@@ -50,7 +51,9 @@ def run_with(
             from mapreduce.runners.cluster import allocation
 
             if allocation.can_run(spec):
+                spec = places.for_local_paths(spec, has_other_machines=True)
                 return allocation.run(rendezvous, spec, code, on_status)
+        spec = places.for_local_paths(spec, has_other_machines=runner == "spark")
         if runner == "inline":
             from mapreduce.runners.local import inline
 

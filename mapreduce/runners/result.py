@@ -21,6 +21,7 @@ from mapreduce.data.formats import FILES, Batch, hive, partition_types
 from mapreduce.data.formats.pickled import unpacked
 from mapreduce.data.locations import ITEMS, RANGE, is_uploaded
 from mapreduce.data.outputs import Output, snapshots
+from mapreduce.engine.plan.call_counters import ANSWERS_FOUND, CALLS_MADE
 from mapreduce.engine.plan.notes import DELETED, Note
 from mapreduce.engine.plan.reject_limit import REJECTED_COUNTER
 from mapreduce.engine.scheduling.status import JobStatus
@@ -29,6 +30,7 @@ from mapreduce.errors import JobError
 from mapreduce.features.outcomes import RELOADS, HotLine
 from mapreduce.features.own_modules import OWN_MODULES
 from mapreduce.features.report.summary import SkippedRecord, Summary
+from mapreduce.features.reuse.wording import explains_rerun
 from mapreduce.runners.output_decoder import OutputDecoder
 from mapreduce.runners.result_files import ResultFiles, Snapshot
 from mapreduce.terminal import safe_name
@@ -272,7 +274,7 @@ def warn_of_modules(result: RunResult) -> None:
 
 
 def warn(result: RunResult) -> None:
-    """Print an action's warnings, repeated loads, and numbers of skips, rejects and retries.
+    """Print an action's warnings, repeated loads, and numbers of skips, rejects and calls.
 
     The warnings that `warn_of_modules` prints are not included.
     """
@@ -286,6 +288,15 @@ def warn(result: RunResult) -> None:
         _print_once(["rejected: " + ", ".join(f"{why} {n:,}" for why, n in rejected.items())])
     if count := result.counters.get(RETRIES_COUNTER):
         _print_once([f"retried calls: {count:,}"])
+    made, found = (result.counters.get(name, 0) for name in (CALLS_MADE, ANSWERS_FOUND))
+    if made or found:
+        print(f"remembered: calls made {made:,}, answers found {found:,}", file=sys.stderr)
+
+
+def explain_reruns(result: RunResult, progress: Progress | bool | None) -> None:
+    """Print why an action's first rerun step was not reused, unless `progress` is False."""
+    if progress is not False:
+        _print_once([str(note) for note in result.notes if explains_rerun(note)][:1])
 
 
 def _origins(skipped: Sequence[SkippedRecord]) -> str:

@@ -1,4 +1,4 @@
-"""The first example of the models guide, with the real model: it is interrupted, and resumes."""
+"""The models guide's example with a real model: it is interrupted, and resumes."""
 
 import importlib.util
 import json
@@ -41,7 +41,7 @@ def test_models_guide_example_rejects_corrupt_files_and_resumes_after_ctrl_c(
     for library in ("huggingface_hub", "onnxruntime", "tokenizers"):
         if importlib.util.find_spec(library) is None:
             pytest.skip(f"needs {library}: pip install '.[embeddings]'")
-    script, repair = re.findall(r"```python\n(.*?)```", GUIDE.read_text(), re.DOTALL)[:2]
+    script, repair = re.findall(r"```python\n(.*?)```", GUIDE.read_text(), re.DOTALL)[1:3]
     script = script.replace("if __name__", BLOCK_LAST_TASK + "if __name__")
     (tmp_path / "embed.py").write_text(script.replace("reuse=True", "reuse=True, processes=1"))
     (tmp_path / "reviews").mkdir()

@@ -8,6 +8,7 @@ floats, strings, bytes, tuples, lists, sets and dicts need no name.
 import functools
 import io
 import pickle
+from collections.abc import Callable
 from typing import Any
 
 _IMMUTABLE_TYPES = {
@@ -24,13 +25,18 @@ class NotPlain(pickle.UnpicklingError):
     """A pickle refers to a class or function that is not allowed. The message is its name."""
 
 
-def loads(data: bytes) -> Any:
+def loads(data: bytes, persistent_load: Callable[[Any], Any] | None = None) -> Any:
     """Unpickle plain data. Raises `NotPlain` instead of importing any other class.
+
+    `persistent_load` returns the object for a persistent id, as in `pickle.Unpickler`.
 
     >>> loads(pickle.dumps({"to": [1, 2j]}))
     {'to': [1, 2j]}
     """
-    return _Unpickler(io.BytesIO(data)).load()
+    unpickler = _Unpickler(io.BytesIO(data))
+    if persistent_load:
+        unpickler.persistent_load = persistent_load  # type: ignore[method-assign]
+    return unpickler.load()
 
 
 class _Unpickler(pickle.Unpickler):

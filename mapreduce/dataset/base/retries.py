@@ -28,7 +28,7 @@ from mapreduce.dataset.base.arguments import check_choice
 from mapreduce.dataset.base.batch_formats import row_tables
 from mapreduce.dataset.base.operations import Function, Items, Operation, fail, items_in
 from mapreduce.dataset.base.rejects import Outcome, Rejection, without_rejections
-from mapreduce.engine.plan.reject_limit import TooManyRejects
+from mapreduce.engine.plan.task_errors import TaskError, with_wrapped
 from mapreduce.engine.usercode import awaiting, frames
 from mapreduce.engine.usercode.current import RETRIES_COUNTER, RepeatableCall
 from mapreduce.values.snapshots import snapshot
@@ -43,7 +43,7 @@ MAX_DELAY_S = 30.0
 JITTER = 0.25
 """Each delay is shortened by up to this fraction, so that tasks don't all retry at once."""
 
-_FATAL_ERRORS = MemoryError, TooManyRejects
+_FATAL_ERRORS = MemoryError, TaskError
 
 
 @dataclass(frozen=True)
@@ -261,11 +261,7 @@ def _with_jitter(delay_s: float) -> float:
 
 def _is_fatal(error: BaseException) -> bool:
     """Return True if an error, or one that it wraps, is the fault of the task and not the item."""
-    errors = [error]
-    for current in errors:  # also visits the wrapped errors that the loop appends
-        if isinstance(current, _FATAL_ERRORS) or frames.is_from_task_resource(current):
-            return True
-        members = current.exceptions if isinstance(current, BaseExceptionGroup) else ()
-        wrapped = (current.__cause__, *members)
-        errors += [inner for inner in wrapped if inner is not None and inner not in errors]
-    return False
+    return any(
+        isinstance(inner, _FATAL_ERRORS) or frames.is_from_task_resource(inner)
+        for inner in with_wrapped(error)
+    )

@@ -10,7 +10,7 @@ from mapreduce.engine.plan.notes import LOSS
 from mapreduce.engine.plan.reject_limit import rejects_in
 from mapreduce.errors import JobError
 from mapreduce.runners.local import pipes
-from mapreduce.runners.result import RunResult, report
+from mapreduce.runners.result import RunResult, explain_reruns, report
 
 
 @pipes.sharing_copies()
@@ -26,7 +26,9 @@ def compute(
     if output and output.startswith(KEYS) and how.get("runner") != "cluster":
         raise JobError(f'the output {output!r} names keys of the store: give runner="cluster"')
     taking.check_columns(last, options)
-    return job.run(output=output, **how)
+    result = job.run(output=output, **how)
+    explain_reruns(result, how.get("progress"))
+    return result
 
 
 @pipes.sharing_copies()
@@ -39,6 +41,7 @@ def persisted(last: Node, options: actions.Options) -> Source:
     job._temporary_output = "persisted"
     with job.with_types((), None, how) as job:
         result = job.run(**how)
+    explain_reruns(result, how.get("progress"))
     report(result)
     modules: tuple[str, ...] = ()
     # Modules need recording only if they are shipped by value. Otherwise later tasks can

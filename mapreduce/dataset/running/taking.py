@@ -24,7 +24,7 @@ from mapreduce.dataset.plan.nodes import Node
 from mapreduce.dataset.running import actions
 from mapreduce.errors import NotUploaded
 from mapreduce.runners.local import pipes
-from mapreduce.runners.result import RunResult, as_one_action, report
+from mapreduce.runners.result import RunResult, as_one_action, explain_reruns, report
 
 FIRST_BYTES = 4 << 20
 MORE = 8
@@ -51,6 +51,7 @@ def taken(last: Node, count: int, options: actions.Options) -> tuple[list[Any], 
     actions.check_has_inputs(last)
     check_columns(last, options, is_taken=True)
     items, result = _first_items(last, count, options)
+    explain_reruns(result, actions.run_options(last, options).get("progress"))
     report(result)
     return items, result
 

@@ -11,14 +11,14 @@ from collections import Counter
 from collections.abc import Hashable, Mapping
 
 from mapreduce.engine.plan.specs import JobSpec
-from mapreduce.errors import JobError
+from mapreduce.engine.plan.task_errors import FinalError
 
 REJECTED_COUNTER = "rejected: "
 """The prefix of the counters of rejected items. The reason follows it."""
 REASONS_SHOWN = 3
 
 
-class TooManyRejects(JobError):
+class TooManyRejects(FinalError):
     """One attempt has exceeded `max_rejects`, so its job fails without further attempts."""
 
     def __init__(self, message: str, counters: Mapping[str, int]) -> None:

@@ -21,6 +21,7 @@ from typing import Any, NamedTuple
 from msgspec.structs import replace
 
 from dynamo.errors import CorruptData
+from mapreduce.engine.plan.call_counters import CALL_COUNTERS
 from mapreduce.engine.plan.reject_limit import RejectLimit
 from mapreduce.engine.runs import journal_entries, portion_limit, requests
 from mapreduce.engine.runs.cleanup import Cleaner
@@ -172,9 +173,10 @@ class Lifecycle:
                 self.hooks.task_changed(action)
                 if attempt.task.kind == "map":
                     subjobs[attempt.task.job].on_map_won(result)
-                # Async mappers get no backup attempts by default. It is not too late to forbid
-                # them, because a stage starts no backups before its first result.
-                if result.is_async and self.run.spec.backups is None:
+                # Tasks that call services get no backup attempts by default. It is not too late to
+                # forbid them, because a stage starts no backups before its first result.
+                is_remembering = not result.counters.keys().isdisjoint(CALL_COUNTERS)
+                if (result.is_async or is_remembering) and self.run.spec.backups is None:
                     self._emit(events.BackupsForbidden(attempt.task.job))
                 subjobs[attempt.task.job].parts_won += len(result.parts)
                 self._count_rejects(action)

@@ -15,6 +15,7 @@ from mapreduce.columns.sightings import Sighting, merge_all
 from mapreduce.data.inputs import Split
 from mapreduce.data.outputs import Part, is_main
 from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.call_counters import CALL_COUNTERS
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.plan.specs import MapOutputUpdate, MapTask, ReduceTask, TaskResult, TaskSpec
 from mapreduce.engine.runs.counters import TotalCounters, locality_counters
@@ -190,12 +191,14 @@ class Subjob:
         return [part for result in self.results() for part in result.parts]
 
     def counters(self) -> Counter[str]:
-        """Return the summed counters of the winning attempts. A sampling subjob has none."""
+        """Return the summed counters of the winning attempts; for a sampling, only its calls."""
         if self.result:
             return Counter(self.result.counters)
-        if self.sampling or not self.is_scheduled:
+        if not self.is_scheduled:
             return Counter()
         counters = self._counters.of(self.results())
+        if self.sampling:
+            return +Counter({name: counters[name] for name in CALL_COUNTERS})
         counters.update(locality_counters(self.status()))
         return counters
 

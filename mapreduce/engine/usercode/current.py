@@ -223,6 +223,12 @@ def running(task: Context, outputs: Mapping[str, str], limit: RejectLimit | None
         _running.remove(own)
 
 
+def count_in_task(name: str) -> None:
+    """Add 1 to a counter of the running task, if there is one."""
+    if _running:
+        _own_context().count(name)
+
+
 def reject_for_error(item: Any, reason: str, message: str) -> None:
     """Reject an item in the running task, and add an exception's message to its record."""
     context()._reject(item, reason, message=message)

@@ -14,6 +14,6 @@ local, cluster
               the cache implementations, in a local folder and in a cluster's store
 requests      the requests that reuse makes to a run's driver
 effects       moves entries and records between a cache and a run
-reasons, report, preview
+reasons, report, wording, preview
               messages for users: why tasks run again, what was reused, and a dry run
 """

@@ -15,6 +15,7 @@ from mapreduce.data.locations import is_url
 from mapreduce.data.outputs import Output, Part
 from mapreduce.data.outputs.parts import USER_NAMED
 from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.call_counters import CALL_COUNTERS
 from mapreduce.engine.plan.specs import SubjobSpec
 from mapreduce.engine.runs import effects
 from mapreduce.engine.runs.run import Run
@@ -88,6 +89,7 @@ def as_reused(result: FullResult, wanted: Wanted) -> FullResult:
         result,
         pieces=result.pieces and replace(result.map_output, map_index=index, attempt=number),
         parts=tuple(_renumbered(part, index) for part in result.parts),
+        counters={name: n for name, n in result.counters.items() if name not in CALL_COUNTERS},
         notes=tuple(note for note in result.notes if note.topic == "warning"),
         usage=Usage(),
         profile=(),

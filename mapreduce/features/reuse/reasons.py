@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 from mapreduce.features.outcomes import CodePrint
 from mapreduce.features.reuse.fingerprints import Recipe
+from mapreduce.features.reuse.wording import FIRST_RUN
 
 SHOWN = 3
 
@@ -21,7 +22,7 @@ def explain(
         more = f", and {len(reasons) - SHOWN:,} more" if len(reasons) > SHOWN else ""
         return ", ".join(reasons[:SHOWN]) + more
     if old is None:
-        return "the cache knows no earlier run of this step"
+        return FIRST_RUN
     if had_older_code:
         return "the last run kept results of older code despite changes"
     if new.needs != old.needs or not all(new.needs):

@@ -9,6 +9,7 @@ from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.runs.subjob import Subjob
 from mapreduce.engine.scheduling.events import TaskId
 from mapreduce.features.outcomes import FullResult
+from mapreduce.features.reuse.wording import HAD_TO_RUN
 
 CONTINUE = "to continue, run the job again with --reuse (in Python: reuse=True)"
 
@@ -49,7 +50,7 @@ class Report:
         if self.checked:
             clauses.append(f"{tasks(self.checked, what)} checked")
         if self.why:
-            clauses.append(f"{tasks(total - reused - self.checked, what)} had to run: {self.why}")
+            clauses.append(f"{tasks(total - reused - self.checked, what)}{HAD_TO_RUN}{self.why}")
         if clauses:
             yield Note(topic="reuse", text="; ".join(clauses))
         if despite:

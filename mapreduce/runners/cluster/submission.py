@@ -22,6 +22,7 @@ from mapreduce.data.locations import paths_in_store
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.usercode.shipping import item_index, modules, sidefiles
 from mapreduce.errors import JobError
+from mapreduce.features.remembering import places
 from mapreduce.features.report.record import JobRecord, of_reply
 from mapreduce.runners.cluster import input_copies, outages, polling
 from mapreduce.runners.cluster.connections import Connections
@@ -46,6 +47,8 @@ class Submission:
         first_bytes: int = 0,
     ) -> None:
         url_passwords.check(spec)
+        if not spec.caller:
+            spec = places.for_cluster(spec, code)
         self._store = to.store
         self._master = to.master
         self._code = code

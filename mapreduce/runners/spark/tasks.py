@@ -238,7 +238,9 @@ class _Attempt:
             self._pieces.put(key, data)
         load = functools.partial(_code_loader().load, subjob, self._pieces)
         here = WorkerLimits(worker=socket.gethostname())
-        host = handlers.Host(self._pieces, "local", self._scratch, load, self._meter, here)
+        host = handlers.Host(
+            self._pieces, "local", self._scratch, load, self._meter, here, is_remote=True
+        )
         try:
             return handlers.dispatch(host, subjob, task_spec)
         except TooManyRejects as error:

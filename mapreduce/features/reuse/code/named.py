@@ -18,11 +18,13 @@ To find the files that a job mentions, reuse examines:
 - The contents of SQL files and configuration files (such as JSON, YAML or TOML) of up to 64 KiB, if
   the job mentions these files. For example, if the code mentions `query.sql`, and that file
   mentions `rates.parquet`, both files are checked for changes. A path inside an SQL or
-  configuration file is ignored if it has no extension or ends with `.log`, because output folders
-  and logs change all the time.
-- The commands and scripts of executables, with the same exception for paths without an extension
-  and for logs. Reuse can't tell which files an executable writes, so a script that changes a file
-  that it mentions always runs again.
+  configuration file is ignored if it has no extension, because output folders change all the time.
+- The commands and scripts of executables, with the same exception for paths without an extension.
+  Reuse can't tell which files an executable writes, so a script that changes a file that it
+  mentions always runs again.
+
+Files that end with `.log` and the answers of remembered functions are ignored, because each run
+changes them. Logs count only if the code selects them with a pattern such as `logs/*.log`.
 
 A mentioned folder is ignored if it is or contains the job's input, output or code, the current
 folder, the temporary folder or the home folder. In such a folder, the `**` of a glob matches only
@@ -42,8 +44,10 @@ from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from mapreduce.data.held_files import read_safely
 from mapreduce.data.locations import cache_home
 from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.features.remembering import FOLDER_SUFFIX
 from mapreduce.features.reuse.code import files
 from mapreduce.features.reuse.code.mentions import words_in
 from mapreduce.features.reuse.code.messages import VARIABLE
@@ -64,6 +68,7 @@ _LOCAL_URL = re.compile(r"""(?<=\w:///)[^\s'"?]+""")
 _PATTERN = re.compile(r"(?=.*[*?[])(.*\.\w+|[^*?[]*(\w/|/\w).*)")
 """Matches a glob pattern that ends with a file extension or begins with a folder."""
 _SETTINGS = (".sql", ".json", ".yaml", ".yml", ".toml", ".ini", ".cfg")
+_LOG = ".log"
 _SETTINGS_BYTES = 64 << 10
 _BEGINNING = re.compile(r"[\w./-]*\w[\w./-]*[/_=.-]$|[\w.-]*/[\w./-]*\w$")
 _ENDING = re.compile(r"[\w-]*\.[a-z]\w*")
@@ -159,17 +164,20 @@ class Files:
     def _files(self, path: str, code: Collection[str]) -> list[str]:
         """Expand a file, folder or glob pattern into a list of data files."""
         if os.path.isfile(path):  # noqa: PTH113 - it raises nothing
-            return files.with_logs(path)
+            return [] if path.endswith(_LOG) else files.with_logs(path)
         if os.path.isdir(path) and self._is_data(files.absolute(path), code):  # noqa: PTH112
-            matches = glob.iglob(f"{glob.escape(path)}/**", recursive=True)  # noqa: PTH207
+            matches = _below(path)
         elif _PATTERN.fullmatch(path):
             # Only data folders are searched recursively, because a home folder may be huge.
             top = files.absolute(re.split(r"[^/]*[*?[]", path, maxsplit=1)[0])
             matches = glob.iglob(path, recursive=self._is_data(top, code))  # noqa: PTH207
         else:
             return []
-        paths = list(itertools.islice(matches, MAX_FILES + 1))
-        data = (file for file in paths if not file.endswith((".py", ".pyc")))
+        others = itertools.filterfalse(_is_in_answers, matches)
+        paths = list(itertools.islice(others, MAX_FILES + 1))
+        # A pattern such as "logs/*.log" shows that the logs are data.
+        ignored = (".py", ".pyc") if path.endswith(_LOG) else (".py", ".pyc", _LOG)
+        data = (file for file in paths if not file.endswith(ignored))
         return sorted(filter(os.path.isfile, data)) if len(paths) <= MAX_FILES else []
 
     def _is_data(self, folder: str, code: Collection[str]) -> bool:
@@ -180,6 +188,18 @@ class Files:
         path = files.absolute(file)
         is_known = path in code or str(Path(path).resolve()) in self._sent
         return not is_known and files.is_data(path)
+
+
+def _below(folder: str) -> Iterator[str]:
+    """Yield the paths in a folder at any depth, without listing folders of remembered answers."""
+    if not _is_in_answers(f"{folder}/"):
+        for path in glob.iglob(f"{glob.escape(folder)}/*"):  # noqa: PTH207
+            yield path
+            yield from _below(path)
+
+
+def _is_in_answers(path: str) -> bool:
+    return f"{FOLDER_SUFFIX}/" in path
 
 
 def _origins(code: Iterable[str]) -> list[str]:
@@ -283,14 +303,14 @@ def _data_paths_in(content: str) -> list[str]:
     Paths with no suffix or with ".log" are skipped, because output folders and logs change
     all the time.
     """
-    return [path for path in _paths_in(content) if Path(path).suffix not in ("", ".log")]
+    return [path for path in _paths_in(content) if Path(path).suffix not in ("", _LOG)]
 
 
 def _read_settings(file: Path) -> str:
     """Return the content of a small SQL or configuration file, or "" for any other file."""
     with contextlib.suppress(OSError):
         if file.suffix in _SETTINGS and file.stat().st_size <= _SETTINGS_BYTES:
-            return file.read_text(errors="replace")
+            return read_safely(file).decode(errors="replace")
     return ""
 
 

@@ -1,0 +1,117 @@
+"""Folders of small files, on each kind of storage. A file appears complete or not at all."""
+
+import contextlib
+import errno
+import io
+import os
+from pathlib import Path
+from typing import Any, Protocol
+
+from dynamo import files
+from dynamo.files.targets import check_target
+from dynamo.store import Store
+from dynamo.system import atomic, lookup
+
+
+class Folder(Protocol):
+    """A folder whose methods raise the errors of its storage."""
+
+    def read(self, name: str) -> bytes | None:
+        """Return a file's content, or None if the file is certainly missing."""
+
+    def prepare(self, name: str) -> None:
+        """Create the folders that a file needs, and raise if writing it is known to fail."""
+
+    def write(self, name: str, content: bytes) -> None:
+        """Create or replace a prepared file, and return when it is durable."""
+
+
+class LocalFolder:
+    def __init__(self, path: str) -> None:
+        self._path = path
+
+    def read(self, name: str) -> bytes | None:
+        try:
+            return Path(self._path, name).read_bytes()
+        except FileNotFoundError:
+            return None
+
+    def prepare(self, name: str) -> None:
+        make_durably(folder := Path(self._path, name).parent)
+        if not os.access(folder, os.W_OK):
+            raise PermissionError(errno.EACCES, os.strerror(errno.EACCES), str(folder))
+
+    def write(self, name: str, content: bytes) -> None:
+        path = Path(self._path, name)
+        with atomic.replacing(path) as partial, partial.open("xb") as file:
+            file.write(content)
+            file.flush()
+            os.fsync(file.fileno())
+        atomic.sync_folder(path.parent)
+
+
+def make_durably(folder: Path) -> None:
+    """Create a local folder and its parents, so that they survive a power failure."""
+    if not lookup.is_dir(folder):
+        make_durably(folder.parent)
+        folder.mkdir(exist_ok=True)
+        atomic.sync_folder(folder.parent)
+
+
+class StoreFolder:
+    def __init__(self, store: Store, path: str) -> None:
+        self._store = store
+        self._path = path
+
+    def read(self, name: str) -> bytes | None:
+        try:
+            manifest = files.stat(self._store, f"{self._path}/{name}")
+        except files.FileMissing:
+            return None
+        return b"".join(files.read_range(self._store, manifest, 0, manifest.size_bytes))
+
+    def prepare(self, name: str) -> None:
+        check_target(self._store, f"{self._path}/{name}")
+
+    def write(self, name: str, content: bytes) -> None:
+        files.write(self._store, f"{self._path}/{name}", io.BytesIO(content))
+
+
+def at_url(url: str) -> Folder:
+    from mapreduce.data import remote  # slow to import
+
+    fs, path = remote.opened(url)
+    if fs.protocol == "dynamo":
+        return StoreFolder(fs.store, path)
+    return _RemoteFolder(fs, path, has_buckets=remote.has_buckets(fs))
+
+
+class _RemoteFolder:
+    def __init__(self, fs: Any, path: str, *, has_buckets: bool) -> None:
+        self._fs = fs
+        self._path = path
+        self._has_buckets = has_buckets
+
+    def read(self, name: str) -> bytes | None:
+        try:
+            return bytes(self._fs.cat_file(f"{self._path}/{name}"))
+        except FileNotFoundError:
+            return None
+
+    def prepare(self, name: str) -> None:
+        if not self._has_buckets:
+            self._fs.makedirs(f"{self._path}/{name}".rpartition("/")[0], exist_ok=True)
+
+    def write(self, name: str, content: bytes) -> None:
+        path = f"{self._path}/{name}"
+        if self._has_buckets:  # an object appears only when it is complete
+            self._fs.pipe_file(path, content)
+            return
+        partial = f"{path}.{os.urandom(6).hex()}"
+        try:
+            self._fs.pipe_file(partial, content)
+            self._fs.mv(partial, path)
+        except Exception:
+            with contextlib.suppress(Exception):  # report the first error
+                self._fs.rm_file(partial)
+            raise

@@ -1,0 +1,253 @@
+"""Remembered functions outside of jobs, and with the inline and local runners."""
+
+import asyncio
+import errno
+import functools
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from mapreduce import Dataset, Items, Job, context, remembered
+from mapreduce.errors import JobError, JobFailed
+from mapreduce.features.remembering import folders
+from tests.mapreduce.features.remembering.service import Service
+from tests.support.waiting import DEADLINE_S
+
+TEXTS = list("abcdef")
+ANSWERS = list("ABCDEF")
+
+
+def answer_files():
+    return sorted(Path().glob("*/*.answers/*/*"))
+
+
+def test_answer_depends_on_the_place_the_name_and_the_bound_arguments():
+    @remembered("answers")
+    def ask(text, *more, model="small", **options):
+        return os.urandom(8)
+
+    first = ask("a", x=1, y=2)
+    assert first == ask(y=2, x=1, model="small", text="a")
+    assert len({first, ask("a"), ask("a", "b"), ask("a", model="large")}) == 4
+
+    def ask(text, *more, model="small", **options):
+        return "edited"
+
+    assert remembered("answers")(ask)("a", x=1, y=2) == first
+    assert remembered("other")(ask)("a", x=1, y=2) == "edited"
+    shutil.rmtree("answers")
+    assert remembered("answers")(ask)("a", x=1, y=2) == "edited"
+    with pytest.raises(TypeError, match=r"ask\(\) missing a required argument"):
+        remembered("answers")(ask)()
+
+
+def test_function_may_modify_its_argument_and_caller_its_result():
+    @remembered("answers")
+    def ask(messages):
+        messages.append(os.urandom(8))
+        return messages
+
+    messages = ["a"]
+    first = ask(messages)
+    assert first == messages and first is not messages
+    assert ask(["a"]) == first
+
+
+def test_none_is_remembered_and_exceptions_are_not():
+    @remembered("answers")
+    def ask(path):
+        path.unlink()
+
+    with pytest.raises(FileNotFoundError):
+        ask(Path("a"))
+    Path("a").touch()
+    assert [ask(Path("a")), ask(Path("a"))] == [None, None]
+
+
+def test_relative_place_is_resolved_at_decoration():
+    service = Service("answers")
+    service.ask("a")
+    Path("elsewhere").mkdir()
+    os.chdir("elsewhere")
+    assert (service.ask("a"), service.paid()) == ("A", ["a"])
+
+
+def test_functions_without_an_identifying_name_are_refused():
+    model = "small"
+
+    def closure(text):
+        return model
+
+    def generator(text):
+        yield text
+
+    async def async_generator(text):
+        yield text
+
+    @functools.wraps(len)
+    def wrapper(text):
+        return closure(text)
+
+    for function, remedy in {
+        lambda text: text: "define with `def`",
+        functools.partial(len): "define with `def`",
+        closure: "pass model as arguments",
+        generator: "return a list",
+        async_generator: "return a list",
+        wrapper: "directly above the `def`",
+    }.items():
+        with pytest.raises(JobError, match=remedy):
+            remembered("answers")(function)
+    with pytest.raises(JobError, match="needs a folder"):
+        remembered(closure)
+
+
+def test_places_that_keep_no_files_are_refused():
+    for place in "", "memory://a", "keys:a", "zip://a::file:///b.zip", Path("dynamo:///a"):
+        with pytest.raises(JobError, match=r"can't keep answers|looks like a URL"):
+            Service(place)
+
+
+def test_function_is_not_called_if_the_place_is_a_file():
+    Path("answers").touch()
+    service = Service("answers")
+    with pytest.raises(JobError, match="can't be looked up"):
+        service.ask("a")
+    assert service.paid() == []
+
+
+def test_answer_is_saved_although_the_call_is_cancelled_meanwhile():
+    @remembered("answers")
+    async def ask(text):
+        asyncio.current_task().cancel()
+        return text
+
+    async def main():
+        await asyncio.wait([task := asyncio.create_task(ask("a"))])
+        return task.cancelled(), len(answer_files())
+
+    assert asyncio.run(main()) == (True, 1)
+
+
+@pytest.mark.parametrize("runner", ["inline", pytest.param("local", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("function", ["ask", "ask_async"])
+def test_dataset_pays_only_for_new_items_and_prints_its_counts(runner, function, capsys):
+    service = Service("answers")
+    ask = getattr(service, function)
+    assert Dataset.from_items(TEXTS[2:]).map(ask).collect(runner=runner) == ANSWERS[2:]
+    assert Dataset.from_items(TEXTS).map(ask).collect(runner=runner) == ANSWERS
+    assert service.paid() == TEXTS
+    assert "remembered: calls made 2, answers found 4" in capsys.readouterr().err
+
+
+def test_mapper_and_reducer_share_answers_and_sampling_is_counted():
+    service = Service("answers")
+    ask = service.ask
+    job = Job(
+        "both",
+        mapper=lambda text: [(text, ask(text))],
+        reducer=lambda text, answers: [(ask(text), *answers)],
+        reducers=2,
+        total_order=True,
+    )
+    result = job.run(Items(TEXTS), runner="inline")
+    assert list(result) == list(zip(ANSWERS, ANSWERS))
+    assert result.counters["remembered_calls_made"] == len(service.paid()) == len(TEXTS)
+
+
+def test_full_disk_neither_rejects_the_item_nor_repeats_the_call(monkeypatch):
+    def write(*arguments):
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    monkeypatch.setattr(folders.LocalFolder, "write", write)
+    service = Service("answers")
+    for ask in service.ask, service.ask_async:
+        answers = Dataset.from_items(["a"]).map(ask, retries=2, on_error="reject")
+        with pytest.raises(JobError, match=r"can't be saved: .*No space left"):
+            answers.collect(runner="inline")
+        assert service.paid() == ["a"]
+
+
+@pytest.mark.slow
+def test_damaged_answer_fails_the_job_with_its_path_and_is_not_skipped():
+    service = Service("answers")
+    service.ask("a")
+    [file] = answer_files()
+    file.write_bytes(b"")
+    answers = Dataset.from_items(["a", "b"], per_task=2).map(service.ask, on_error="reject")
+    with pytest.raises(JobFailed, match=f"{file}' is damaged"):
+        answers.collect(skip_bad_records=2, max_attempts=2)
+    assert service.paid() == ["a"]
+
+
+@pytest.mark.slow
+def test_result_that_is_not_plain_fails_the_job_after_one_call():
+    @remembered("answers")
+    def ask(text):
+        with Path("bill").open("a") as bill:
+            bill.write(text)
+        return object()
+
+    answers = Dataset.from_items(TEXTS, per_task=6).map(ask, retries=2, on_error="reject")
+    with pytest.raises(JobFailed, match="model_dump"):
+        answers.collect(skip_bad_records=2)
+    assert Path("bill").read_text() == "a"
+
+
+def test_path_in_a_tasks_scratch_folder_is_refused():
+    ask = Service("answers").ask
+    paths = Dataset.from_items(["a"]).map(lambda name: ask(context().scratch / name))
+    with pytest.raises(JobError, match="temporary folder"):
+        paths.collect(runner="inline")
+
+
+PROGRAM = """
+import os
+import work
+from mapreduce import Dataset
+
+work.MODEL = "large"
+os.chdir("elsewhere")
+answers = Dataset.from_items(["a", "b"], per_task=1).map(work.label)
+assert answers.collect(reuse=True) == ["large a", "large b"]
+assert work.label("a") == "large a"
+counters = answers.write("out", overwrite=True, reuse=True).counters
+print(counters.get("remembered_calls_made"), counters.get("remembered_answers_found"))
+"""
+MODULE = """
+from mapreduce import remembered
+
+MODEL = "small"
+PLACE = {place!r}
+
+@remembered(PLACE)
+def ask(text, model):
+    with open({bill!r}, "a") as bill:
+        bill.write(text)
+    return f"{{model}} {{text}}"
+
+def label(text):
+    return ask(text, MODEL)
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("place", ["answers", "../answers"])
+def test_own_module_keeps_the_programs_folder_and_reuse_ignores_answers(place, tmp_path):
+    Path("project/elsewhere").mkdir(parents=True)
+    Path("project/main.py").write_text(PROGRAM)
+    Path("project/work.py").write_text(MODULE.format(place=place, bill=str(tmp_path / "bill")))
+
+    def run():
+        command = [sys.executable, "main.py"]
+        return subprocess.check_output(command, cwd="project", text=True, timeout=DEADLINE_S)
+
+    assert run() == "None 2\n"
+    Path("project", place, "ask.answers/00").mkdir(exist_ok=True)
+    Path("project", place, "ask.answers/00/new").touch()
+    assert run() == "None None\n"  # all tasks were reused
+    assert sorted(Path("bill").read_text()) == ["a", "b"]

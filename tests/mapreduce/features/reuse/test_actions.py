@@ -1,0 +1,49 @@
+"""What a dataset's action says about reuse, and which logs make its tasks run again."""
+
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from mapreduce import Dataset
+
+pytestmark = pytest.mark.usefixtures("job_folder")
+REUSING = {"runner": "inline", "reuse": True}
+
+
+@pytest.mark.parametrize(
+    "action", [Dataset.collect, Dataset.persist, partial(Dataset.take, count=1)]
+)
+def test_action_says_in_one_line_why_tasks_ran_again(action, capsys):
+    def printed(**options):
+        action(Dataset.read("in").sort(), **REUSING, **options)
+        return capsys.readouterr().err.splitlines()
+
+    assert printed() == printed() == []
+    Path("in/a").write_text("changed")
+    [line] = printed()
+    assert line.startswith("reuse: ") and "in/a changed" in line
+    Path("in/a").write_text("changed again")
+    assert printed(progress=False) == []
+
+
+def use(function, path, item):
+    return function(Path(path))
+
+
+@pytest.mark.parametrize(
+    ("function", "stem", "suffix", "counts"),
+    [
+        (str, "run", ".log", False),
+        (str, "", "", False),
+        (str, "*", ".log", True),
+        (Path.read_text, "run", ".log", True),
+    ],
+)
+def test_log_counts_only_if_it_is_opened_or_selected(function, stem, suffix, counts, capsys):
+    """The names are in two parts, because reuse examines this module's strings too."""
+    Path("logs").mkdir()
+    for text in "started", "started again":
+        Path("logs/run.log").write_text(text)
+        Dataset.range(1).map(partial(use, function, f"logs/{stem}{suffix}")).collect(**REUSING)
+    assert ("logs/run.log changed" in capsys.readouterr().err) is counts
