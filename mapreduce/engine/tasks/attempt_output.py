@@ -1,5 +1,6 @@
 """The output of one attempt: its part of the main output, and parts of the job's named outputs."""
 
+import bisect
 import contextlib
 import functools
 import itertools
@@ -296,6 +297,7 @@ class _PartStream:
         except BadRecord as error:  # the format can't represent one of the pairs
             bad_pair = BadPair(str(error))._late(self._make_refusal_test())
             bad_pair._output = self._output
+            bad_pair._find_pair = lambda: self._first_refused(batch)
             raise bad_pair from error
         self._write(data, len(batch))
 
@@ -395,6 +397,21 @@ class _PartStream:
             return False
 
         return refuses
+
+    def _first_refused(self, batch: list[Pair]) -> Pair | None:
+        """Return the first pair that the format rejects, alone or after the batch's other pairs."""
+
+        def refuses_up_to(index: int) -> bool:
+            try:
+                self._make_encoder().add(batch[: index + 1])
+            except BadRecord:
+                return True
+            return False
+
+        if pair := next(filter(self._make_refusal_test(), batch), None):
+            return pair
+        index = bisect.bisect_left(range(len(batch)), True, key=refuses_up_to)
+        return batch[index] if index < len(batch) else None
 
     def emit(self, pair: Pair) -> None:
         self._waiting.append(pair := snapshot(pair))

@@ -198,8 +198,8 @@ def make_context(
 def enter_user_code(task: AttemptContext) -> Iterator[None]:
     """Set up the task's context for running user code, and close its resources afterwards.
 
-    Errors are annotated with the user's method and the input record. Finding the record may
-    require mapping the split again.
+    Errors are annotated with the user's method and the input record. Except in a dataset,
+    finding the record may require mapping the split again.
     """
     spec = task.subjob.spec
     is_trial = task.subjob.sampling or not task.selection.keeps_output
@@ -209,7 +209,16 @@ def enter_user_code(task: AttemptContext) -> Iterator[None]:
         task.context.ending,
         error_context.with_error_context(task.context, functools.partial(_locate_record, task)),
     ):
-        yield
+        try:
+            yield
+        except BadPair as error:
+            # Another attempt would repeat a dataset's calls, only to meet the same value.
+            error._is_final = _runs_dataset(task) and not task.selection.may_leave_out
+            raise
+
+
+def _runs_dataset(task: AttemptContext) -> bool:
+    return task.context._engine.output_types is not None
 
 
 def _locate_record(task: AttemptContext, error: BadPair) -> str:
@@ -218,7 +227,11 @@ def _locate_record(task: AttemptContext, error: BadPair) -> str:
     Some bad pairs are detected only later, when they are sorted or encoded. Instead of
     slowing every task by tracking origins, the split is mapped again up to the first matching
     pair. Returns "" for reduce tasks, and if the pair does not recur or can't be recognised.
+
+    A dataset's functions may be slow or paid, so only its bad item is described, if that is known.
     """
+    if _runs_dataset(task):
+        return _describe_item(task, error)
     is_about = error._is_about
     locations = list[str]()
     if is_about is None or task.task_spec.attempt.task.kind != "map":
@@ -245,6 +258,13 @@ def _locate_record(task: AttemptContext, error: BadPair) -> str:
             if locations:
                 break
     return locations[0] if locations else ""
+
+
+def _describe_item(task: AttemptContext, error: BadPair) -> str:
+    where = task.context._engine.where
+    if where and error._find_pair and (pair := error._find_pair()):
+        return f"{where(False)}, at the item {error_context.shown(pair[1])}"
+    return ""
 
 
 def _sample(task: AttemptContext) -> tuple[Piece, ...]:
