@@ -147,6 +147,8 @@ class Site:
         """Return a function's folder. Raise `FinalError` if its answers would be paid twice."""
         if self._pid != os.getpid():  # a forked process can't use its parent's connections
             return Site(self.code, self.scratch, is_remote=self._is_remote)._open(place)
+        if not self.scratch:  # outside of a task, a URL may lead to another cluster next time
+            return self._open(place)
         if place not in self._folders:
             self._folders[place] = self._open(place)
         return self._folders[place]

@@ -155,7 +155,7 @@ def test_cluster_overwrite_replaces_only_job_output_and_only_on_success(
             Dataset.range(1).write("/again", overwrite=True, cluster=cluster)
         with pytest.raises(JobError) as missing:
             Dataset.read(tmp_path).count(cluster=cluster)
-        assert "relative path" in missing.value.__notes__[-1]
+        assert "relative path" in str(missing.value)
 
 
 @pytest.mark.core_only

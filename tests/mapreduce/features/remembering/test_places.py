@@ -92,6 +92,52 @@ def test_password_in_a_place_is_not_sent_to_a_cluster(cluster):
     assert answers(str.upper, cluster=cluster) == "AB"
 
 
+JOB_FILE = """
+from pathlib import Path
+from mapreduce import Mapper, remembered
+
+@remembered({place})
+def ask(text):
+    return text.upper()
+
+class MyMapper(Mapper):
+    def map(self, position, line):
+        yield line, ask(line)
+"""
+
+
+@pytest.mark.long
+def test_submitted_job_file_prints_its_counts_or_the_remedy(cluster):
+    def submit(name, place):
+        Path("asks.py").write_text(JOB_FILE.format(place=place))
+        command = ["submit", "asks.py", "texts", "-o", f"/{name}", "--name", name, "--reducers=0"]
+        run = subprocess.run(
+            [sys.executable, "-m", "mapreduce", *command], capture_output=True, text=True
+        )
+        return " ".join((run.stdout + run.stderr).split())
+
+    Path("texts").write_text("a\nb\na\n")
+    printed = submit("counted", "'/of-file'")
+    assert "remembered_calls_made 2" in printed and "remembered_answers_found 1" in printed
+    assert "need a folder in the store" in submit("refused", "'answers'")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_sent_as_file", [False, True])
+def test_function_of_an_own_module_is_remembered_on_a_cluster(cluster, is_sent_as_file):
+    def run(place):
+        Path("asks.py").write_text(JOB_FILE.format(place=place))
+        action = f"collect(runner='cluster', modules={['asks.py'] * is_sent_as_file})"
+        code = f"import asks, mapreduce as m; m.Dataset.from_items(['a']).map(asks.ask).{action}"
+        return subprocess.run([sys.executable, "-Bc", code], capture_output=True, text=True).stderr
+
+    place = f"'/of-module-{is_sent_as_file}'"
+    assert "calls made 1, answers found 0" in run(place)
+    assert "calls made 0, answers found 1" in run(place)
+    if is_sent_as_file:
+        assert "deleted with the task" in run("Path(__file__).parent / 'answers'")
+
+
 PROGRAM = """
 import os, signal, sys
 from mapreduce import Dataset, remembered
