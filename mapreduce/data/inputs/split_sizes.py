@@ -8,7 +8,8 @@ removed in order of rank, so a change rarely affects more than the neighbouring 
 
 A dataset's joins and aggregations of Parquet files and of earlier steps use splits of about 4 MiB
 or more, if their map tasks run only table operations and no user function. This does not apply if
-the job sets a split size, a time limit or a memory limit.
+the job sets a split size, a time limit or a memory limit. Tiny files count as larger than they are
+(`min_file_bytes` in `splits.plan`), and `wide_files` afterwards merges splits that contain no rows.
 """
 
 import hashlib

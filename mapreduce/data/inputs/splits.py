@@ -76,6 +76,7 @@ def plan(
     split_bytes: int | None,
     listed: Mapping[str, Sequence[InputFile]] | None = None,
     least_split_bytes: int = 0,
+    min_file_bytes: int = 0,
     task_per_file: bool = False,
     combine_files: bool = True,
     least_numbers: int = 0,
@@ -94,6 +95,8 @@ def plan(
         split_bytes: The maximum split size, or None to derive it from the input's size.
         listed: Results of `find` by path. These paths are not listed again.
         least_split_bytes: Smaller remainders join a neighbour, even beyond `split_bytes`.
+        min_file_bytes: Without `split_bytes`, an input's files count as at least this large on
+            average, because opening a file takes time too.
         task_per_file: Make each file one split, even an empty file.
         combine_files: Let small files share a split. If False, an empty file is a split too.
         least_numbers: The minimum count of numbers in a range's splits, except the last.
@@ -122,13 +125,16 @@ def plan(
     if len(files) == 1 and not files[0].file.name:
         # Ignore a single file's name, so that a renamed copy or a pipe gets the same splits.
         files = [files[0]._replace(name="")]
+    extra_bytes: dict[int, int] = {}
     if split_bytes is None:
-        counted = (
+        counted = [
             chosen
             for chosen in files
             if chosen.source not in NUMBERED and chosen.input not in stable_inputs
-        )
-        sizes = sizes._replace(input_bytes=sum(chosen.file.size_bytes for chosen in counted))
+        ]
+        extra_bytes = _extra_bytes(counted, min_file_bytes)
+        weights = (chosen.file.size_bytes + extra_bytes[chosen.input] for chosen in counted)
+        sizes = sizes._replace(input_bytes=sum(weights))
 
     def divide(sizes: Sizes) -> list[Split]:
         named = [
@@ -152,7 +158,7 @@ def plan(
         splits = [
             split
             for _, group in groups
-            for split in _combine_slices(group, sizes, least_numbers, stable_inputs)
+            for split in _combine_slices(group, sizes, extra_bytes, least_numbers, stable_inputs)
         ]
         if len(splits) > SPLITS_LIMIT:
             if not keeps_apart:
@@ -224,6 +230,15 @@ def _check_sizes(split_bytes: int, least_split_bytes: int) -> Sizes:
             f"not {least_split_bytes}"
         )
     return Sizes(split_bytes, least_split_bytes)
+
+
+def _extra_bytes(files: Iterable[_Found], min_file_bytes: int) -> dict[int, int]:
+    """Return for each input what its files must gain to have `min_file_bytes` on average."""
+    extra_bytes = {}
+    for index, of_input in itertools.groupby(files, lambda chosen: chosen.input):
+        size_bytes = [chosen.file.size_bytes for chosen in of_input]
+        extra_bytes[index] = max(0, min_file_bytes - sum(size_bytes) // len(size_bytes))
+    return extra_bytes
 
 
 def _too_many_files(count: int, option: str) -> JobError:
@@ -339,6 +354,7 @@ def _make_slice(chosen: _Found, start: int, stop: int, input_format: str) -> Sli
 def _combine_slices(
     named: Iterable[tuple[str, Slice]],
     sizes: Sizes,
+    extra_bytes: Mapping[int, int],
     least_numbers: int,
     stable_inputs: Collection[int],
 ) -> Iterator[Split]:
@@ -353,7 +369,9 @@ def _combine_slices(
     else:
         ranks = [rank_of(name, part.start) for name, part in zip(names, slices)]
         choose = combine_stably if is_stable else combine
-        groups = choose([part.size_bytes for part in slices], ranks, sizes)
+        extra = extra_bytes.get(slices[0].input, 0)
+        weights = [part.size_bytes + (0 if part.start else extra) for part in slices]
+        groups = choose(weights, ranks, sizes)
     for group in groups:
         name = names[group.start] and f"{names[group.start]} {slices[group.start].start}"
         yield Split(slices[group.start : group.stop], name=name)

@@ -16,7 +16,9 @@ samples its input, and thereby which part file receives a row.
    `columns` are refused. The types of partition columns are recorded, and are read from the record.
    Random seeds depend on a task's input, and a draw before a `split` is an error. Hadoop's named
    text outputs omit a NullWritable.
-   Index labels, NaN and yielded tables in the results of a batch or group function are converted.
+   Index labels, NaN and yielded tables in the results of a batch or group function are converted,
+   and its decimals have placeholder types. Many tiny files get more splits, and wide Parquet files
+   get no empty ones. A task's number of operations is limited.
 
 The version is a context variable because a job file may call `Dataset.to_job` itself.
 """

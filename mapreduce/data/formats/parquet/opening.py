@@ -74,6 +74,12 @@ def source_of(part: Slice, reader: Reader) -> Callable[[], Any]:
     return lambda: pyarrow.BufferReader(content)
 
 
+def footer_bytes(part: Slice, reader: Reader) -> int:
+    """Return the footer size that a file's last bytes state. `part.file_bytes` must be set."""
+    ending = b"".join(reader.read(part, max(0, part.file_bytes - 8), part.file_bytes))
+    return int.from_bytes(ending[:4], "little")
+
+
 def local_rows(path: Path, columns: list[str]) -> Iterator[dict[str, Any]]:
     """Yield a local file's rows as dicts. `columns` may name nested fields, as in a.b."""
     from pyarrow.parquet import ParquetFile
