@@ -71,6 +71,7 @@ class Client:
         """A callback for each part of a large message that is received or acknowledged."""
         self._assembly = parts.Assembly()
         self._moved_at = 0.0
+        self._called_at = 0.0
         self._delay_s = 0.0
         self._reader = gevent.spawn(self._read)
 
@@ -102,7 +103,7 @@ class Client:
         }
         message = events.encode(header, method, args)
         limit_s = timeout or self._timeout_s
-        began_at = time.monotonic()
+        began_at = self._called_at = time.monotonic()
         answer = self._answers[bytes(id)] = AsyncResult()
         try:
             self._send(id, message, part_bytes, limit_s)
@@ -137,7 +138,8 @@ class Client:
             if left_s <= 0:
                 raise TimeoutError
             wait_for(answer, min(left_s, COUNT_S))
-            if answer.ready() or len(self._answers) > 1:  # the bytes may be another call's
+            is_alone = len(self._answers) == 1 and self._called_at == began_at
+            if answer.ready() or not is_alone:  # the bytes may be another call's
                 continue
             moved_bytes = tcp.moved_bytes(self.fd)
             counted_bytes = counted_bytes or moved_bytes

@@ -197,7 +197,7 @@ def portion_records(step: Step) -> int:
 
 
 def seed_name(step: Step) -> str:
-    """Return a step's name in random seeds, which later operations don't change."""
+    """Return a step's name in random seeds, which omits what follows its last function."""
     return ", ".join(random_before_split.seed_name(m.operations) for m in chains_of(step)[0])
 
 

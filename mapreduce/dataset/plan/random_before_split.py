@@ -36,8 +36,9 @@ def last_split_in(operations: Sequence[Operation]) -> int:
 
 
 def seed_name(operations: Sequence[Operation]) -> str:
-    """Return the labels of a mapper's operations, up to the first one that calls a function."""
-    end = next((at + 1 for at, op in enumerate(operations) if _calls_function(op)), None)
+    """Return the labels of a mapper's operations, up to the last one that calls a function."""
+    ends = (at + 1 for at, op in enumerate(operations) if isinstance(op, Call | Awaited))
+    end = max(ends, default=None)
     return " > ".join(filter(None, (operation.label for operation in operations[:end])))
 
 

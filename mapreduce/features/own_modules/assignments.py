@@ -7,12 +7,13 @@ have run, so a task still keeps a part in which it recognises `env`: see `shows_
 """
 
 import ast
+import builtins
 import functools
 import inspect
 import linecache
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from types import CodeType, FunctionType
 from typing import NamedTuple
 
@@ -72,12 +73,13 @@ def _targets_of(source: str, is_program: bool, has_variable: bool) -> frozenset[
     if has_variable:
         named = {node.id for node in ast.walk(tree) if isinstance(node, ast.Name)}
         functions = (node for node in statements if isinstance(node, ast.FunctionDef))
-        statements = [f for f in functions if f.name not in named and not f.decorator_list]
+        setters = (f for f in functions if f.name not in named and not f.decorator_list)
+        statements = [statement for f in setters for statement in _storing_arguments(f)]
     return frozenset(_targets_in(statements))
 
 
 def targets_of_method(kind: type, name: str) -> set[Target]:
-    """Return the parts of `self` that a method of the user's class changes, also through others."""
+    """Return the parts of `self` in which a method stores its arguments, also through others."""
     targets = set()
     names = [name]
     for called in names:
@@ -87,8 +89,9 @@ def targets_of_method(kind: type, name: str) -> set[Target]:
         code = method.__code__
         nodes = ast.walk(tree_of(_source(code.co_filename)))
         functions = (node for node in nodes if isinstance(node, ast.FunctionDef))
-        spellings: list[ast.stmt] = [node for node in functions if _defines(node, code)]
-        for owner, *steps in _targets_in(spellings):
+        definitions = (node for node in functions if _defines(node, code))
+        statements = [s for f in definitions for s in _storing_arguments(f, is_method=True)]
+        for owner, *steps in _targets_in(statements):
             match steps if (owner,) == code.co_varnames[:1] else None:
                 case [MethodCall(other)]:
                     names += {other}.difference(names)
@@ -97,6 +100,33 @@ def targets_of_method(kind: type, name: str) -> set[Target]:
                 case [_, *_]:
                     targets.add(tuple(steps))
     return targets
+
+
+def _storing_arguments(function: ast.FunctionDef, *, is_method: bool = False) -> Iterator[ast.stmt]:
+    """Yield the statements that store or pass on nothing but the function's arguments.
+
+    Other statements may cache a value that comes from `env`, which a task must compute itself.
+    """
+    parameters = [node.arg for node in ast.walk(function.args) if isinstance(node, ast.arg)]
+    loops = [node.target for node in ast.walk(function) if isinstance(node, ast.For)]
+    arguments = {*parameters[is_method:], *_names_in(loops)}
+    for node in ast.walk(function):
+        match node:
+            case ast.Assign(value=value) | ast.AugAssign(value=value):
+                names = _names_in([value])
+                is_stored = bool(names & arguments)
+            case ast.Expr(ast.Call(called, positional, keywords)):
+                is_setattr = isinstance(called, ast.Name) and called.id == "setattr"
+                names = _names_in([*positional[is_setattr:], *keywords])
+                is_stored = True
+            case _:
+                continue
+        if is_stored and names <= arguments | vars(builtins).keys():
+            yield node
+
+
+def _names_in(roots: Iterable[ast.AST]) -> set[str]:
+    return {node.id for root in roots for node in ast.walk(root) if isinstance(node, ast.Name)}
 
 
 def _defines(node: ast.FunctionDef, code: CodeType) -> bool:

@@ -11,6 +11,10 @@ from types import CellType, FunctionType
 from typing import Any
 
 from mapreduce.engine.usercode.shipping.ownership import is_own
+from mapreduce.features.own_modules.checksums import attributes_of
+
+MAX_ENTRIES = 1000
+"""The entries of a larger dict are data rather than settings, and are not examined."""
 
 
 def held_by(function: FunctionType) -> Iterator[Any]:
@@ -18,6 +22,13 @@ def held_by(function: FunctionType) -> Iterator[Any]:
     yield from function.__defaults__ or ()
     yield from (function.__kwdefaults__ or {}).values()
     yield from (value for _, value in _cells_of(function))
+
+
+def parts_of(value: Any) -> dict[tuple[object, ...], Any]:
+    """Return a value, and its entries or attributes, by their paths from that value."""
+    entries = value if type(value) is dict else attributes_of(value)
+    names = list(entries) if len(entries) <= MAX_ENTRIES else ()
+    return {(): value} | {(name,): entries[name] for name in names if type(name) in (str, int)}
 
 
 def replace(old: Any, new: Any) -> None:

@@ -11,7 +11,7 @@ from types import FunctionType, ModuleType, SimpleNamespace
 from typing import Any, BinaryIO
 
 from mapreduce.engine.usercode.shipping.ownership import is_own
-from mapreduce.features.own_modules import env_reads, value_file
+from mapreduce.features.own_modules import env_reads, holders, value_file
 from mapreduce.features.own_modules.assignments import (
     ANY,
     Assignments,
@@ -64,7 +64,7 @@ def write(file: BinaryIO, search: Search, env: Mapping[str, str]) -> set[str]:
         )
         for *path, key in targets:
             if key is ANY and isinstance(items := value_file.part_at(value, path), list | set):
-                extended.append((prefix, (name, *path), len(items)))
+                extended.append((prefix, (name, *path), checksum(items, {})))
         for *path, key in (part for target in targets for part in _parts(value, target)):
             label = ".".join(map(str, [place, *path, key]))
             slot = writer.slot(key, label, value_file.part_at(value, [*path, key]))
@@ -144,7 +144,8 @@ class _Writer:
         index = len(self.values)
         kind = self._kind_of(value, place, depth)
         described = Value(kind, place.partition(":")[0], value_file.outline(value))
-        described.is_held = id(value) in self._held
+        parts = holders.parts_of(value) if self._held else {}
+        described.held = [path for path, part in parts.items() if id(part) in self._held]
         self.values.append(described)
         self._objects.append(value)
         if kind != "definition":

@@ -44,6 +44,9 @@ class Search:
         """The objects in the default arguments and closures of imported functions, by their ids."""
         self._strings: set[str] = set()
         """The string constants of the functions, which a lookup by name may receive."""
+        self._values: set[str] = set()
+        """The strings in the variables that were found."""
+        self._held_names: set[str] = set()
         self._functions: list[FunctionType] = []
         self._methods: set[FunctionType] = set()
         self._entered: dict[int, object] = {}
@@ -102,8 +105,6 @@ class Search:
         self.late_modules.update(filter(self._has_imported, imported))
         for name in (module, *imported):
             self.enter(sys.modules.get(name))
-        for other in self._imported_modules if self._imports_by_name else ():
-            self.enter(other)
         if self._has_imported(module):
             self._enter_held(function)
 
@@ -117,6 +118,7 @@ class Search:
                 for module, name in self._variables_by_id.get(id(value), ()):
                     self.enter(module)
                     self.names.add(name)
+                    self._held_names.add(name)
 
     @functools.cached_property
     def _imported_modules(self) -> list[ModuleType]:
@@ -124,16 +126,25 @@ class Search:
 
     @functools.cached_property
     def _variables_by_id(self) -> dict[int, list[tuple[ModuleType, str]]]:
+        """The variables that are an object, or have it as an entry or attribute."""
         variables = defaultdict(list)
         for module in self._imported_modules:
             for name, value in attributes_of(module).items():
-                variables[id(value)].append((module, name))
+                if not (name.startswith("__") or issubclass(type(value), _CODE)):
+                    for part in holders.parts_of(value).values():
+                        variables[id(part)].append((module, name))
         return variables
 
-    @property
-    def _imports_by_name(self) -> bool:
-        """True if the code may reach any module, as with `import_module(f"plugins.{name}")`."""
-        return any(map(self.names.issuperset, _IMPORTS_BY_NAME))
+    def _enter_modules_named_by_strings(self) -> None:
+        """Enter the modules of `import_module("settings")` or `import_module(f"plugins.{n}")`."""
+        if not any(map(self.names.issuperset, _IMPORTS_BY_NAME)):
+            return
+        packages = tuple(text for text in self._strings if text.endswith("."))
+        for module in self._imported_modules:
+            name = module.__name__
+            if name in self._strings or name in self._values or name.startswith(packages):
+                self.enter(module)
+                self.late_modules.add(name)
 
     def _enter_class(self, kind: type) -> None:
         if not self._has_imported(kind.__module__):
@@ -154,11 +165,12 @@ class Search:
             for place, value in new:
                 self._found.add(place)
                 self.enter(value, place)
-                if self._imports_by_name and not issubclass(type(value), _CODE):
-                    self.late_modules.add(place.partition(":")[0])
+                if type(value) is str:
+                    self._values.add(value)
                 yield place, value
 
     def _named(self) -> Iterator[tuple[str, Any]]:
+        self._enter_modules_named_by_strings()
         for prefix, owner in self._owners.items():
             attributes = attributes_of(owner)
             for name in sorted(attributes.keys() & self.names):
@@ -220,9 +232,13 @@ class Search:
                 yield function.__code__
 
     def assigned(self) -> set[str]:
-        """Return the names of all variables and attributes that the tasks' code visibly changes."""
+        """Return the names of all variables and attributes that the tasks' code may change.
+
+        Changes through a default argument or a closure are not visible, so they are assumed.
+        """
         codes = [f.__code__ for f in self._functions if f.__name__ != "__init__"]
-        return {name for code in codes for block in writes.blocks_of(code) for name in block.own}
+        blocks = (block for code in codes for block in writes.blocks_of(code))
+        return self._held_names.union(*(block.own for block in blocks))
 
 
 def function_in(method: Any) -> Any:

@@ -118,10 +118,14 @@ class _Setter:
 
     def _check_extended(self) -> None:
         """Raise `JobError` if a list that is computed from `env` lacks the program's additions."""
-        for prefix, path, length in self._contents.extended:
+        for prefix, path, total in self._contents.extended:
             own = value_file.part_at(_namespace(prefix), path)
             is_filled_by_tasks = path[-1] in self._contents.changed_together
-            if isinstance(own, list | set) and len(own) != length and not is_filled_by_tasks:
+            if (
+                isinstance(own, list | set)
+                and not is_filled_by_tasks
+                and checksum(own, {}) != total
+            ):
                 label = prefix.replace(":", ".") + ".".join(map(str, path))
                 raise JobError(
                     f"the program adds items to {label}, but tasks compute that variable anew from "
@@ -210,8 +214,10 @@ class _Setter:
             new = self._settled[slot.value] = self._like(slot, value, own)
         if new is own:
             return
-        if value.is_held and type(own) is type(new):
-            holders.replace(own, new)
+        for path in value.held:
+            old_part, new_part = value_file.part_at(own, path), value_file.part_at(new, path)
+            if type(old_part) is type(new_part):
+                holders.replace(old_part, new_part)
         if self._from_env and isinstance(own, dict) and isinstance(new, dict):
             new.update({k: v for k, v in own.items() if f"{slot.label}[{k!r}]" in self._from_env})
         if issubclass(type(owner), type):

@@ -76,8 +76,8 @@ class Value:
     slots: list[Slot] = field(default_factory=list)
     keys: list[Any] | None = None
     """All attribute names or keys, or None if `slots` is not enough to rebuild the object."""
-    is_held: bool = False
-    """True if the object is in a function's default arguments or closure: see `holders`."""
+    held: list[tuple[object, ...]] = field(default_factory=list)
+    """The paths to the parts that are in default arguments or closures: see `holders`."""
 
 
 class Contents(NamedTuple):
@@ -91,7 +91,7 @@ class Contents(NamedTuple):
     Each has the prefix of its variable, and the path from there to the slot's owner.
     """
     extended: list[tuple[str, tuple[object, ...], int]]
-    """The prefix, path and length of each list or set to which the program adds items."""
+    """The prefix, path and checksum of each list or set to which the program adds items."""
     values: list[Value]
     late_modules: list[str]
     """The modules that tasks would import only while they run."""

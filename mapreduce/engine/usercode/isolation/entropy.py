@@ -17,6 +17,8 @@ from mapreduce.engine.usercode.frames import is_users_own
 _SOURCES = (os, "urandom"), (random, "_urandom"), (random.Random, "seed")
 _WRAPPERS = {"random", "secrets", "uuid", __name__}
 """The modules that request random bytes for their caller. NumPy's compiled code has no frames."""
+_SEEDING_LATER = {"RandomState", "seed"}
+"""Code with these names discards the bytes. Even `RandomState(1)` first requests some."""
 
 
 class Requests:
@@ -45,7 +47,8 @@ class Requests:
             frame: FrameType = sys._getframe(1)
             while frame.f_back and frame.f_globals.get("__name__") in _WRAPPERS:
                 frame = frame.f_back
-            self.count += not is_seeded and is_users_own(frame)
+            is_discarded = not _SEEDING_LATER.isdisjoint(frame.f_code.co_names)
+            self.count += is_users_own(frame) and not (is_seeded or is_discarded)
             return function(*args, **options)
 
         counted.__name__ = function.__name__

@@ -4,8 +4,8 @@ Each task gets different numbers, but all its attempts get the same numbers in e
 So results can be repeated, and reducers need not start again if a map runs twice.
 
 Each task computes its seed from the job file's name, the job's parameters, the step's number and
-the name of the step's mapper. For a dataset, that name ends at the first function, so that later
-operations don't change the numbers. The seed also includes something that differs between tasks.
+the name of the step's mapper. For a dataset, that name ends at the last function, so that a later
+SQL filter or sort keeps the numbers. The seed also includes something that differs between tasks.
 For a reduce task, this is the task's number. For a map task, it is the offset at which the task's
 input begins, plus the file's name if there are several input files. Lastly it includes a summary of
 the task's input, so that other items draw other numbers (`input_summary`).

@@ -173,6 +173,7 @@ DRAWS_BEFORE = {
 NO_DRAWS_BEFORE = {
     "persisted": lambda: first_part(numbers().map(noisy).persist(**INLINE)),
     "seeded by the item": lambda: first_part(numbers().map(seeded_by)),
+    "RandomState": lambda: first_part(numbers().map(lambda n: numpy.random.RandomState(n).rand())),
     "a library's names": lambda: first_part(numbers().map(with_temporary_name)),
     "uuid after": lambda: first_part(numbers().map(str)).map(lambda n: str(uuid.uuid4())),
     "after": lambda: first_part(numbers().map(str)).map(noisy),

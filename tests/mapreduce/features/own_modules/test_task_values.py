@@ -294,6 +294,23 @@ def test_function_that_holds_a_variables_object_sees_its_changes(notebook, way, 
     assert in_task_of(notebook, source, "m.RATES[0] = 9") == 9
 
 
+@pytest.mark.parametrize(
+    ("config", "part"),
+    [("{'rates': [1]}", "CONFIG['rates']"), ("types.SimpleNamespace(rates=[1])", "CONFIG.rates")],
+)
+def test_default_argument_may_be_a_part_of_a_variable(notebook, config, part):
+    source = f"CONFIG = {config}\ndef f(rates={part}): return rates"
+    assert in_task_of(notebook, source, f"m.{part}[0] = 9") == [9]
+
+
+def test_decorator_may_cache_clients_in_a_variable(notebook):
+    source = """LOCKS = {}
+def cached(table): return lambda make: lambda: table.setdefault("a", make())
+lock = cached(LOCKS)(threading.Lock)
+def f(): return lock().locked()"""
+    assert in_task_of(notebook, source, "m.f()") is False
+
+
 def test_default_argument_keeps_its_object_if_the_variable_is_rebound(notebook):
     source = RATES.format("[1]") + "def f(rates=RATES): return rates, RATES"
     assert in_task_of(notebook, source, "m.RATES = [9]") == ([1], [9])
@@ -381,11 +398,13 @@ class Settings:
     def set_limit(self, limit): self.limit = limit
     def tighten(this): this.set_limit(5)
     def configure(self, **options): self.__dict__.update(options)
-    def describe(self): return self.host
+    def describe(self):
+        if not hasattr(self, "url"): self.url = "//" + str(self.host == "live")
+        return self.url
 settings = Settings()
 def set_limit(limit): settings.limit = limit
 BLOCKED = [os.environ.get("M_HOST")]
-def f(): return settings.host, settings.limit, BLOCKED
+def f(): return settings.describe(), settings.limit, BLOCKED
 """
 
 
@@ -396,7 +415,7 @@ def f(): return settings.host, settings.limit, BLOCKED
 def test_setter_may_assign_parts_of_an_object_from_env(notebook, monkeypatch, call):
     change = f"m.settings.describe(); m.{call}"
     monkeypatch.setitem(linecache.cache, "<ipython-input-1>", (1, None, [change], ""))
-    assert in_task_of(notebook, WITH_SETTERS, change, env=LIVE) == ("live", 5, ["live"])
+    assert in_task_of(notebook, WITH_SETTERS, change, env=LIVE) == ("//True", 5, ["live"])
 
 
 def test_additions_to_a_list_from_env_are_refused(notebook, monkeypatch):

@@ -61,16 +61,21 @@ def test_task_keeps_its_numbers_if_only_other_items_change():
     assert first_of(["a"]) == first_of(["a", "b"])
 
 
-def test_later_operations_do_not_change_the_numbers():
-    def is_low(row):
-        return row["x"] < 0.5
-
+def test_later_operations_without_a_function_do_not_change_the_numbers():
     rows = Dataset.range(40).map(lambda n: {"n": n, "x": random.random()})
     expected = rows.collect(runner="inline")
     low, high = (rows.filter(f"x {sign} 0.5").collect(runner="inline") for sign in ("<", ">="))
     assert sorted(low + high, key=lambda row: row["n"]) == expected
-    assert rows.filter(is_low).collect(runner="inline") == low
     assert rows.sort("n").collect(runner="inline") == expected
+
+
+def test_other_functions_draw_other_numbers():
+    def draw_again(item):
+        return draw(item)
+
+    parsed = Dataset.range(4).map(str)
+    first, second = (parsed.map(f).collect(runner="inline") for f in (draw, draw_again))
+    assert set(numpy.ravel(first)).isdisjoint(numpy.ravel(second))
 
 
 def test_job_of_plan_version_4_keeps_its_seeds_and_may_draw_before_a_split():
