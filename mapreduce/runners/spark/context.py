@@ -13,7 +13,7 @@ import threading
 import warnings
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 import mapreduce.runners.spark.masters as masters
 from dynamo.system.resources import usable_cpus
@@ -274,10 +274,25 @@ def _check_cores(conf: "SparkConf") -> None:
         )
 
 
-def max_result_bytes(spark: "SparkContext") -> int:
-    """Return the size of the largest result that a task can return to the driver."""
-    configured = int(spark._jsc.sc().conf().getSizeAsBytes("spark.driver.maxResultSize", "1g"))
-    return min(configured or _MAX_RECORD_BYTES, _MAX_RECORD_BYTES)
+class ResultLimits(NamedTuple):
+    """How many bytes a job's tasks may return to the driver, together and each."""
+
+    job_bytes: int
+    task_bytes: int
+
+
+def result_limits(spark: "SparkContext") -> ResultLimits:
+    """Return Spark's limit on results, or lower limits if Java has too little memory for that.
+
+    Spark hangs if the driver runs out of memory, which its default limit does not prevent. The
+    driver keeps all results, and Java copies a task's result several times on the way.
+    """
+    context = spark._jsc.sc()
+    configured = context.conf().getSizeAsBytes("spark.driver.maxResultSize", "1g")
+    driver_bytes = spark._jvm.java.lang.Runtime.getRuntime().maxMemory()
+    job_bytes = min(configured or driver_bytes, driver_bytes // 2)
+    heap_bytes = min(driver_bytes, context.executorMemory() << 20)
+    return ResultLimits(job_bytes, min(job_bytes, heap_bytes // 8, _MAX_RECORD_BYTES))
 
 
 def speculates(conf: "SparkConf") -> bool:

@@ -9,7 +9,7 @@ from concurrent.futures import Future, wait
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from dynamo.system.threads import ThreadPool
-from mapreduce.runners.spark.local_folders import Refused
+from mapreduce.runners.spark.local_folders import TOO_LARGE, Refused
 from mapreduce.runners.spark.stages import SparkStages
 from mapreduce.runners.spark.tasks import MARK
 from mapreduce.terminal import safe_name
@@ -25,30 +25,44 @@ WAITING_S = 15.0
 """How long a job may be without a running task before it warns."""
 _SETTLE_S = 10.0
 """How long to wait for attempts that Spark has killed."""
+_OVER_LIMIT = re.compile(r"spark\.driver\.maxResultSize|java\.lang\.OutOfMemoryError")
+"""Matches Spark's errors for results that exceed its limit, or Java's memory."""
 
 
 class SparkJob(Generic[T]):
     """The tasks of the job group `stages.group`, which Spark's UI shows under `name`.
 
     `compute` runs the tasks in a background thread, so that the calling thread can report
-    progress and be interrupted.
+    progress and be interrupted. If the tasks may return files, `max_result_bytes` is their limit.
     """
 
     def __init__(
-        self, spark: "SparkContext", name: str, stages: SparkStages, compute: Callable[[], list[T]]
+        self,
+        spark: "SparkContext",
+        name: str,
+        stages: SparkStages,
+        compute: Callable[[], list[T]],
+        max_result_bytes: int = 0,
     ) -> None:
         self._spark = spark
         self.stages = stages
         self._next_check_at = time.monotonic() + WAITING_S
         self._ended_attempts = 0
         self._has_warned = False
+        self._max_result_bytes = max_result_bytes
+        self._is_over_limit = False
         # Properties such as the scheduler's pool belong to the thread that has set them.
         properties = spark._jsc.sc().getLocalProperties().clone()
 
         def compute_in_group() -> list[T]:
             spark._jsc.sc().setLocalProperties(properties)
             spark.setJobGroup(stages.group, name, interruptOnCancel=True)
-            return compute()
+            try:
+                return compute()
+            except Exception as error:
+                if self._is_caused_by_size(str(error)):
+                    raise Refused(TOO_LARGE) from None
+                raise
 
         thread = ThreadPool(1, "spark")
         self.future: Future[list[T]] = thread.submit(compute_in_group)
@@ -58,12 +72,24 @@ class SparkJob(Generic[T]):
         """Wait for the tasks and return their results. Afterwards no attempt is running."""
         try:
             while not wait([self.future], POLL_S).done:
-                self.warn_if_waiting()
+                self.watch()
             return self.future.result()
         finally:
             self.settle()
 
-    def warn_if_waiting(self) -> None:
+    def watch(self) -> None:
+        """Cancel the tasks if their results are too large, and warn if none can start."""
+        if self._max_result_bytes and self.stages.result_bytes() > self._max_result_bytes:
+            self._is_over_limit = True
+            self._spark.cancelJobGroup(self.stages.group)
+        self._warn_if_waiting()
+
+    def _is_caused_by_size(self, error: str) -> bool:
+        if not self._max_result_bytes or MARK in error:
+            return False
+        return self._is_over_limit or bool(_OVER_LIMIT.search(error))
+
+    def _warn_if_waiting(self) -> None:
         """Warn once if no task is running, and none has ended in the last `WAITING_S`."""
         if self._has_warned or self.future.done() or time.monotonic() < self._next_check_at:
             return

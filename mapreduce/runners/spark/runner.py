@@ -9,7 +9,6 @@ import contextlib
 import gc
 import hashlib
 import itertools
-import re
 import shutil
 import tempfile
 import time
@@ -41,17 +40,14 @@ from mapreduce.runners.driver import Driver
 from mapreduce.runners.result import OutputKind, Progress, RunResult
 from mapreduce.runners.spark.context import in_own_processes
 from mapreduce.runners.spark.jobs import SparkJob, explained
-from mapreduce.runners.spark.local_folders import SCRATCH, TOO_LARGE, LocalOutput, Refused
+from mapreduce.runners.spark.local_folders import SCRATCH, LocalOutput, Refused
 from mapreduce.runners.spark.rejects import RejectWatch
 from mapreduce.runners.spark.scheduler import SparkScheduler
 from mapreduce.runners.spark.stages import SparkStages
-from mapreduce.runners.spark.tasks import MARK, Common, Ended, Record
+from mapreduce.runners.spark.tasks import Common, Ended, Record
 
 if TYPE_CHECKING:
     from pyspark import RDD, SparkContext
-
-_OVER_LIMIT = re.compile(r"spark\.driver\.maxResultSize|java\.lang\.OutOfMemoryError")
-"""Matches Spark's errors for results that exceed its limit, or Java's memory before that."""
 
 
 def run(
@@ -184,7 +180,7 @@ class SparkDriver(Driver):
         common = Common(msgspec.structs.replace(subjob, spec=spec), {}, str(Path.cwd()), output)
         stages = self._new_stages(spark, subjob.name, len(tasks))
         results = spark.parallelize(tasks, len(tasks)).map(partial(spark_tasks.run_alone, common))
-        collect = partial(self._collect, in_own_processes(results, spec), common.output)
+        collect = partial(self._collect, in_own_processes(results, spec))
         try:
             return [ended.result for ended in SparkJob(spark, spec.name, stages, collect).results()]
         except Exception as error:
@@ -200,22 +196,15 @@ class SparkDriver(Driver):
         if is_remote(self._folder):
             return LocalOutput()
         Path(self._folder).mkdir(parents=True)
+        output = LocalOutput(self._folder, is_in_tmpdir=self._output_kind != "named")
         may_return = self._output_kind == "result" and len(self.spec.steps) == 1
-        return LocalOutput(
-            self._folder,
-            is_in_tmpdir=self._output_kind != "named",
-            max_returned_bytes=spark_context.max_result_bytes(spark) if may_return else 0,
-        )
+        if not may_return or spark_context.is_on_one_machine(spark):
+            return output
+        return output._replace(max_returned_bytes=spark_context.result_limits(spark).task_bytes)
 
-    def _collect(self, results: "RDD[Ended]", output: LocalOutput) -> list[Ended]:
+    def _collect(self, results: "RDD[Ended]") -> list[Ended]:
         """Run the tasks, and write the files that they return. Raise `Refused` if one was."""
-        try:
-            ended: list[Ended] = results.collect()
-        except Exception as error:
-            text = str(error)
-            if output.max_returned_bytes and MARK not in text and _OVER_LIMIT.search(text):
-                raise Refused(f"{TOO_LARGE} ({explained(error)})") from None
-            raise
+        ended: list[Ended] = results.collect()
         if refusal := next((task.refusal for task in ended if task.refusal), ""):
             raise Refused(refusal)
         for task in ended:
@@ -281,14 +270,15 @@ class SparkDriver(Driver):
 
         def compute() -> list[Ended]:
             try:
-                ended = self._collect(results, output)
+                ended = self._collect(results)
             finally:
                 shared.unpersist()
             for computed in (data for task in ended for data in task.split_points.values()):
                 self._store.put(points_key, computed)
             return ended
 
-        return SparkJob(spark, spec.name, stages, compute)
+        limit = output.max_returned_bytes and spark_context.result_limits(spark).job_bytes
+        return SparkJob(spark, spec.name, stages, compute, max_result_bytes=limit)
 
 
 def _add_file(spark: "SparkContext", path: Path) -> str:

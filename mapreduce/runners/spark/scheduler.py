@@ -93,7 +93,7 @@ class SparkScheduler:
         """Return when a subjob's tasks have ended, or when it is time to read the progress."""
         wait([job.future for job in self._running.values()], POLL_S, FIRST_COMPLETED)
         for job in self._running.values():
-            job.warn_if_waiting()
+            job.watch()
 
     def cancel(self) -> None:
         """End all attempts."""

@@ -16,6 +16,7 @@ class SparkStages:
     """Tracks the map and reduce stages of a subjob, which runs as the Spark job group `group`."""
 
     def __init__(self, spark: "SparkContext", group: str, maps: int, reduces: int) -> None:
+        self._spark = spark
         self._tracker = spark.statusTracker()
         self.group = group
         self._maps = maps
@@ -48,6 +49,11 @@ class SparkStages:
 
     def ended_attempts(self) -> int:
         return sum(stage.numCompletedTasks + stage.numFailedTasks for stage in self._stages())
+
+    def result_bytes(self) -> int:
+        """Return the size of the results that the driver has received so far."""
+        history = self._spark._jsc.sc().statusStore()
+        return sum(history.lastStageAttempt(stage.stageId).resultSize() for stage in self._stages())
 
     def _stages(self) -> "list[SparkStageInfo]":
         jobs = map(self._tracker.getJobInfo, self._tracker.getJobIdsForGroup(self.group))

@@ -139,6 +139,16 @@ def test_results_above_sparks_limit_fail_with_the_name_of_the_scratch_setting(sh
         noise(int(share * MAX_RESULT_BYTES)).collect(**ON_SPARK)
 
 
+@pytest.mark.long
+def test_job_is_cancelled_before_its_results_fill_the_drivers_memory(monkeypatch):
+    limits = context.ResultLimits(job_bytes=100_000, task_bytes=MAX_RESULT_BYTES)
+    monkeypatch.setattr(context, "result_limits", lambda spark: limits)
+    tasks = Dataset.range(3, per_task=1)
+    unfinished = tasks.map(lambda n: stall(FOREVER_S) if n == 2 else os.urandom(200_000))
+    with pytest.raises(JobFailed, match=f"too large to return through Spark: set {SCRATCH}"):
+        unfinished.collect(**ON_SPARK)
+
+
 def test_jobs_that_need_the_drivers_disk_fail_without_retries(tmp_path):
     failed_attempts = []
     options = ON_SPARK | {"progress": lambda s: failed_attempts.append(s.map.failed_attempts)}
