@@ -5,11 +5,14 @@
 cimport cython
 from cpython.dict cimport PyDict_Next
 from cpython.list cimport PyList_GET_ITEM
-from cpython.object cimport PyObject, PyObject_GenericSetAttr
+from cpython.object cimport PyObject, PyObject_GenericSetAttr, PyTypeObject
 
 cdef extern from *:
     const unsigned long SOURCE_CHECKSUM  # setup.py defines it
     Py_ssize_t Py_REFCNT(PyObject* value)
+    object PyType_GenericAlloc(PyTypeObject* kind, Py_ssize_t items)
+    object PyObject_GenericGetDict(object instance, void* context)
+    int PyObject_GenericSetDict(object instance, object attributes, void* context) except -1
 
 source_checksum = SOURCE_CHECKSUM
 
@@ -23,7 +26,7 @@ cdef enum:
     SHARED, NAMED_TUPLE, IN_DICT, IN_SLOTS, OPAQUE
 
 cdef object NEEDS_PICKLE = object()
-cdef object new_object = object.__new__, new_tuple = tuple.__new__
+cdef object new_tuple = tuple.__new__
 cdef object state_of = getattr(object, "__getstate__")
 
 
@@ -33,6 +36,8 @@ cdef class Copier:
 
     cdef set immutable
     cdef object layout_of, by_pickle
+    cdef object last_class
+    cdef tuple last_layout
 
     def __cinit__(self, set immutable not None, layout_of, by_pickle):
         self.immutable = immutable
@@ -83,7 +88,7 @@ cdef class Copier:
         if type(value) is dict:
             return self.filled_dict((<dict>value).copy(), memo, depth)
         if type(value) is list:
-            return self.filled_list(value.copy(), memo, depth)
+            return self.filled_list((<list>value)[:], memo, depth)
         if type(value) is tuple:
             return self.of_tuple(value, memo, depth)
         if type(value) is bytearray:
@@ -124,7 +129,10 @@ cdef class Copier:
         return value if are_same(parts, value) else new_tuple(type(value), parts)
 
     cdef of_object(self, value, dict memo, int depth):
-        cdef tuple layout = <tuple>self.layout_of(type(value))
+        if type(value) is not self.last_class:
+            layout = <tuple>self.layout_of(type(value))
+            self.last_class, self.last_layout = type(value), layout
+        layout = self.last_layout
         cdef int form = layout[0]
         cdef bint is_frozen = layout[1], has_hooks = layout[2]
         if form == SHARED:
@@ -133,7 +141,10 @@ cdef class Copier:
             return self.of_tuple(value, memo, depth)
         if form == OPAQUE:
             return NEEDS_PICKLE
-        attributes = value.__dict__ if form == IN_DICT else (state_of(value) or (None, {}))[1]
+        if form == IN_DICT:
+            attributes = PyObject_GenericGetDict(value, NULL)
+        else:
+            attributes = (state_of(value) or (None, {}))[1]
         if type(attributes) is not dict:
             return NEEDS_PICKLE
         copies = self.part(<PyObject*>attributes, memo, depth)
@@ -143,9 +154,9 @@ cdef class Copier:
             return value
         if has_hooks:
             return NEEDS_PICKLE
-        copy = new_object(type(value))
+        copy = PyType_GenericAlloc(<PyTypeObject*>type(value), 0)
         if form == IN_DICT:
-            PyObject_GenericSetAttr(copy, "__dict__", copies)
+            PyObject_GenericSetDict(copy, copies, NULL)
         else:
             for name, part in (<dict>copies).items():
                 PyObject_GenericSetAttr(copy, name, part)

@@ -14,14 +14,16 @@ Classes are identified by name, without their module. Equal objects must have eq
 class compares objects differently, the job needs its own partitioner.
 """
 
+import dataclasses
+import functools
 import math
 import numbers
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from fractions import Fraction
-from operator import itemgetter, ne
+from operator import attrgetter, itemgetter, ne
 from typing import Any
 from uuid import UUID
 from zlib import crc32
@@ -348,6 +350,24 @@ def _order_of_object(key: Any) -> Order:
         raise TypeError(f"objects of the class {name}, such as {shown(key)}, have no order")
     written(key)  # raises TypeError if the object's state does not identify it
     return 6, name, _order_of_part(_state(key))
+
+
+@functools.lru_cache(maxsize=256)
+def record_reader(kind: Any) -> Callable[[Any], tuple[Any, ...]] | None:
+    """Return a function that gives a record's class name and fields, or None for other classes.
+
+    A *record* is an object of a frozen dataclass without an order or an equality of its own.
+    Records are compared, sorted and hashed by these parts alone.
+    """
+    if not compares_fields(kind) or not kind.__dataclass_params__.frozen or _has_order(kind):
+        return None
+    fields = dataclasses.fields(kind)
+    is_generated = getattr(getattr(kind.__eq__, "__code__", None), "co_filename", "") == "<string>"
+    is_ordinary = kind.__new__ is object.__new__ and not issubclass(kind, numbers.Number)
+    compares_all = bool(fields) and all(field.compare for field in fields)
+    if not (is_generated and is_ordinary and compares_all and kind.__hash__):
+        return None
+    return attrgetter("__class__.__qualname__", *(field.name for field in fields))
 
 
 def _has_order(kind: type) -> bool:

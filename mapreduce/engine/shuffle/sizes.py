@@ -42,6 +42,8 @@ def deep_size(value: Any, depth: int = _DEPTH, is_attribute: bool = False) -> in
     >>> deep_size(["x" * 1000] * 3) > 3000
     True
     """
+    if type(value) is str and not value.isascii():
+        value += " "  # a new string, because the original's size includes any cached UTF-8
     size: int = sys.getsizeof(value, 64)
     if isinstance(value, _LEAVES) or depth == 0:
         return size
@@ -52,6 +54,9 @@ def deep_size(value: Any, depth: int = _DEPTH, is_attribute: bool = False) -> in
     if isinstance(value, list | tuple | set | frozenset):
         return size + _sizes(value, depth, is_attribute)
     attributes = getattr(value, "__dict__", None)
+    if type(attributes) is dict:
+        # The size of an object's own dict depends on how many objects the class has created.
+        attributes = dict(attributes.items())
     slots = getattr(type(value), "__slots__", ())
     names = (slots,) if isinstance(slots, str) else slots
     size += deep_size(attributes, depth - 1, True) * (attributes is not None)

@@ -18,6 +18,7 @@ from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.pieces import Group
 from mapreduce.errors import is_pair
 from mapreduce.values.canonical import CANONICAL, is_named_tuple
+from mapreduce.values.portable_hash import record_reader
 from mapreduce.values.snapshots import snapshot
 
 if TYPE_CHECKING:
@@ -151,5 +152,5 @@ def _decoded_key(key: Any) -> Any:
     if kind is str:  # a faster equivalent of the general case below
         return key.encode("utf-8", "surrogatepass").decode("utf-8", "surrogatepass")
     is_encoded = kind in (tuple, bytes, date, datetime) or is_named_tuple(kind)
-    code = code_of(key) if is_encoded else b""
+    code = code_of(key) if is_encoded or record_reader(kind) else b""
     return decoded(code)[0] if code else key

@@ -14,7 +14,7 @@ from mapreduce.engine.shuffle.codes import code_of
 from mapreduce.engine.shuffle.ordering import Ordering, call_for
 from mapreduce.engine.shuffle.sizes import deep_size
 from mapreduce.values.canonical import is_named_tuple
-from mapreduce.values.portable_hash import written
+from mapreduce.values.portable_hash import record_reader, written
 
 UNIT = 8
 """The alignment of keys and chunks in the compiled buffer, in bytes."""
@@ -89,4 +89,6 @@ def _rank_bytes(key: Any) -> int:
         return 1
     if kind is date or kind is datetime:
         return 5 if kind is date else 9
+    if reader := record_reader(kind):
+        return _rank_bytes(reader(key))
     raise TypeError

@@ -46,6 +46,19 @@ class Box:
     content: object
 
 
+@dataclass(frozen=True)
+class Record:
+    content: object
+
+
+@dataclass(frozen=True, slots=True)
+class span:  # noqa: N801
+    """A record whose class name sorts after "datetime"."""
+
+    start: object
+    stop: object
+
+
 class Level(enum.IntEnum):
     ONE = 1
 
@@ -56,7 +69,8 @@ def nested(depth):
 
 def in_tuples(leaves):
     def tuples(parts):
-        return st.lists(parts, max_size=3).map(tuple) | st.builds(Point, parts, parts)
+        with_names = st.builds(Record, parts) | st.builds(span, parts, parts)
+        return st.lists(parts, max_size=3).map(tuple) | st.builds(Point, parts, parts) | with_names
 
     return st.recursive(leaves, tuples, max_leaves=5)
 

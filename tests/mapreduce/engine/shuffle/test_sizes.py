@@ -42,3 +42,14 @@ def test_reduce_spills_numpy_arrays_that_exceed_its_memory():
     )
     result = job.run("range:40:each=4", runner="inline")
     assert result[0][1] == sum(range(40)) and result.counters["spills"] >= 2
+
+
+def test_size_does_not_depend_on_what_the_process_has_done_before():
+    class Row:
+        def __init__(self):
+            self.name = "café".upper()
+
+    size = deep_size(Row(), is_attribute=True)
+    rows = [Row() for _ in range(100)]
+    pickle.dumps(rows[-1].name)  # caches the string's UTF-8
+    assert deep_size(rows[-1], is_attribute=True) == size

@@ -37,7 +37,7 @@ from mapreduce.engine.shuffle.combining import failed, fold_failed, value_of
 from mapreduce.engine.shuffle.sizes import FoldedSizes
 from mapreduce.errors import BadPair, is_pair
 from mapreduce.values.canonical import is_named_tuple
-from mapreduce.values.portable_hash import written
+from mapreduce.values.portable_hash import record_reader, written
 from mapreduce.values.snapshots import IMMUTABLE, snapshot
 
 cdef extern from *:

@@ -103,9 +103,12 @@ cdef class Buffer:
         self.is_uniform = False
         while reader.has_entry() and not self.has_refused:
             reader.read_values(&entry)
+            entry.key = reader.keys
             if not self.queue.add(self.table, decode(&reader.keys, 0), entry.values, entry.count):
                 self.refuse(None, ())
-            elif self.queue.is_full():
+                break
+            self.queue.add_encoded_key(Span(entry.key.data, entry.key.size - reader.keys.size))
+            if self.queue.is_full():
                 self.flush()
         self.flush()
 
@@ -170,7 +173,9 @@ cdef class Buffer:
     @cython.final
     cdef inline bint add(self, Queue queue, size_t index) except -1:
         cdef Waiting* waiting = &queue.waiting[index]
-        cdef Key* key = self.table.find(queue.keys[index], queue.rank(index), waiting.hash)
+        cdef Key* key = self.table.find(
+            queue.keys[index], queue.rank(index), waiting.hash, queue.encoded_key(index)
+        )
         if key == NULL:
             return False
         if self.fold is not None:

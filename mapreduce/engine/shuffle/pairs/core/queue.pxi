@@ -13,6 +13,7 @@ cdef struct Waiting:
     uint32_t hash
     uint32_t start, rank_bytes, values_bytes  # `Queue.data` has the rank at `start`, then values
     uint32_t count  # number of values, or 0 for one repeat of `Buffer.first`
+    uint32_t key_bytes  # size of the encoded key, which follows the values if it is known
 
 
 @cython.final
@@ -32,7 +33,7 @@ cdef class Queue:
         Return False if the key has no rank, or if its rank is too large.
         """
         cdef size_t start = self.data.size
-        if not add_rank(self.data, key, 0) or self.data.size > MAX_ITEM_BYTES:
+        if not add_rank(self.data, key, table.classes) or self.data.size > MAX_ITEM_BYTES:
             self.data.size = start
             return False
         if table.descending:
@@ -42,7 +43,7 @@ cdef class Queue:
         prefetch(table.slot(hashed))
         if count:
             self.data.add(values.data, values.size)
-        self.waiting[self.size] = Waiting(hashed, start, rank_bytes, values.size, count)
+        self.waiting[self.size] = Waiting(hashed, start, rank_bytes, values.size, count, 0)
         self.keys[self.size] = key
         self.size += 1
         return True
@@ -52,7 +53,14 @@ cdef class Queue:
         if not self.add(table, key, Span(NULL, 0), 0):
             return NULL
         self.size = self.data.size = 0
-        return table.find(key, self.rank(0), self.waiting[0].hash)
+        return table.find(key, self.rank(0), self.waiting[0].hash, self.encoded_key(0))
+
+    cdef inline int add_encoded_key(self, Span encoded) except -1:
+        """Keep the encoding of the last key, which has values, so that it is not encoded again."""
+        if encoded.size <= MAX_ITEM_BYTES:
+            self.data.add(encoded.data, encoded.size)
+            self.waiting[self.size - 1].key_bytes = encoded.size
+        return 0
 
     cdef inline bint is_full(self) noexcept:
         return self.size == QUEUE_PAIRS or self.data.size > QUEUE_BYTES
@@ -63,6 +71,12 @@ cdef class Queue:
     cdef inline Span values(self, size_t index) noexcept:
         cdef Span rank = self.rank(index)
         return Span(rank.data + rank.size, self.waiting[index].values_bytes)
+
+    cdef inline Span encoded_key(self, size_t index) noexcept:
+        if not self.waiting[index].key_bytes:
+            return Span(NULL, 0)
+        cdef Span values = self.values(index)
+        return Span(values.data + values.size, self.waiting[index].key_bytes)
 
     cdef void prefetch_keys(self, KeyTable table, Bytes chunks) noexcept:
         cdef Key* likely[QUEUE_PAIRS]

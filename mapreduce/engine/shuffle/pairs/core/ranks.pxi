@@ -6,9 +6,11 @@
 #             / 03 escaped             a string in UTF-8, which sorts by code point
 #             / 04 escaped             bytes
 #             / 05 *rank 00            a tuple or named tuple
-#             / 06 4bytes              a date: its `day_number`, big-endian
-#             / 07 8bytes              a naive datetime: its `microseconds_of`, big-endian
-#             / 08 8bytes              an aware datetime: the same, in UTC
+#             / 06 *rank 00            a record whose class name sorts before "date": name and fields
+#             / 07 4bytes              a date: its `day_number`, big-endian
+#             / 08 8bytes              a naive datetime: its `microseconds_of`, big-endian
+#             / 09 8bytes              an aware datetime: the same, in UTC
+#             / 0A *rank 00            a record whose class name sorts after those of the times
 #     nearest = 8bytes                 big-endian; sign bit set if positive, else all bits inverted
 #     rest    = (80 + n) nbytes        big-endian
 #             / (80 - n) nbytes        256**n + rest, if the rest is negative
@@ -24,19 +26,24 @@ cdef enum Kind:
     TEXT_KEY
     BYTES_KEY
     TUPLE_KEY
+    EARLY_RECORD_KEY
     DATE_KEY
     NAIVE_KEY
     AWARE_KEY
+    LATE_RECORD_KEY
 
 cdef int64_t EXACT = 1LL << 53  # a float represents every integer up to this one exactly
 cdef uint64_t SIGN = 1ULL << 63
 
 
-cdef bint add_rank(Bytes out, key, int depth) except -1:
+cdef bint add_rank(Bytes out, key, dict classes, int depth=0) except -1:
     """Append a key's rank, or return False if the key has none.
 
     NaN, integers of over 1,000 bits, tuples nested beyond `MAX_DEPTH` and unsupported types have
     no rank. `out` may then end with a partial rank.
+
+    `classes` collects the classes of records by name. Records of a second class with the same name
+    have no rank, because they would share ranks with unequal keys.
     """
     cdef Span text
     if type(key) is str:
@@ -45,13 +52,7 @@ cdef bint add_rank(Bytes out, key, int depth) except -1:
     elif type(key) is int or type(key) is bool:
         return add_int_rank(out, key)
     elif is_tuple(key):
-        if depth == MAX_DEPTH:
-            return False
-        out.add_byte(TUPLE_KEY)
-        for part in <tuple>key:
-            if not add_rank(out, part, depth + 1):
-                return False
-        out.add_byte(END)
+        return add_parts_rank(out, TUPLE_KEY, <tuple>key, classes, depth)
     elif type(key) is bytes:
         add_escaped(out, BYTES_KEY, span_of(key))
     elif type(key) is float and not isnan(<double>key):
@@ -65,8 +66,35 @@ cdef bint add_rank(Bytes out, key, int depth) except -1:
     elif type(key) is datetime:
         return add_datetime_rank(out, key)
     else:
-        return False
+        return add_record_rank(out, key, classes, depth)
     return True
+
+
+cdef bint add_parts_rank(Bytes out, uint8_t kind, tuple parts, dict classes, int depth) except -1:
+    if depth == MAX_DEPTH:
+        return False
+    out.add_byte(kind)
+    for part in parts:
+        if not add_rank(out, part, classes, depth + 1):
+            return False
+    out.add_byte(END)
+    return True
+
+
+cdef bint add_record_rank(Bytes out, key, dict classes, int depth) except -1:
+    parts = parts_of_record(key)
+    if parts is None or classes.setdefault(parts[0], type(key)) is not type(key):
+        return False
+    if parts[0] < "date":
+        return add_parts_rank(out, EARLY_RECORD_KEY, parts, classes, depth)
+    is_late = parts[0] > "datetime with time zone"
+    return is_late and add_parts_rank(out, LATE_RECORD_KEY, parts, classes, depth)
+
+
+cdef tuple parts_of_record(key):
+    """Return the class name and the fields of a record, or None for any other key."""
+    reader = record_reader(type(key))
+    return None if reader is None else reader(key)
 
 
 cdef inline bint is_tuple(key) except -1:
@@ -137,8 +165,11 @@ cdef bint are_alike(one, other) except -1:
     """
     if type(one) is datetime and type(other) is datetime:
         return (offset_of(one) is None) == (offset_of(other) is None)
+    if is_number(one) and is_number(other):
+        return True
     if not (isinstance(one, tuple) and isinstance(other, tuple)):
-        return type(one) is type(other) or (is_number(one) and is_number(other))
+        # Records have no `<`.
+        return type(one) is type(other) and (type(one) is str or not record_reader(type(one)))
     if len(<tuple>one) != len(<tuple>other):
         return False
     for i in range(len(<tuple>one)):
@@ -157,20 +188,13 @@ cdef inline bint is_number(value) noexcept:
 cdef int add_written(Bytes out, key) except -1:
     """Append the bytes that `portable_hash.written` returns for a key, which must have a rank."""
     cdef Span text
-    cdef size_t start
     cdef int overflow = 1, size = 1
     cdef int64_t number = 0
     if type(key) is str:
         owner = utf8(key, &text)
         return out.add(text.data, text.size)
     if isinstance(key, tuple):
-        out.add_byte(b"t")
-        for part in <tuple>key:
-            out.extend(4)
-            start = out.size
-            add_written(out, part)
-            write_big_endian(out.data + start - 4, out.size - start, 4)
-        return 0
+        return add_written_parts(out, b"t", <tuple>key)
     if type(key) is bytes:
         out.add_byte(b"b")
         return add_bytes(out, key)
@@ -178,12 +202,25 @@ cdef int add_written(Bytes out, key) except -1:
         return add_written_date(out, key)
     if type(key) is int:
         number = PyLong_AsLongLongAndOverflow(key, &overflow)
+    elif (parts := parts_of_record(key)) is not None:
+        return add_written_parts(out, b"o", parts)
     if overflow or <uint64_t>number == SIGN:
         return add_bytes(out, written(key))
     while (-number if number < 0 else number) >> (8 * size - 1):
         size += 1
     out.add_byte(b"i")
     return out.add_big_endian(number, size)
+
+
+cdef int add_written_parts(Bytes out, uint8_t prefix, tuple parts) except -1:
+    cdef size_t start
+    out.add_byte(prefix)
+    for part in parts:
+        out.extend(4)
+        start = out.size
+        add_written(out, part)
+        write_big_endian(out.data + start - 4, out.size - start, 4)
+    return 0
 
 
 cdef uint32_t CRC_TABLE[256]
@@ -212,4 +249,4 @@ cdef inline uint32_t crc32(Span span) noexcept:
 def rank_of(key):
     """Return the rank of a key, or None if it has none."""
     out = Bytes()
-    return out.copy() if add_rank(out, key, 0) else None
+    return out.copy() if add_rank(out, key, {}) else None

@@ -19,6 +19,7 @@ cdef class KeyTable:
     cdef size_t count, mask, partitions
     cdef object sort_key, group_key
     cdef object example  # the first result of `sort_key`, whose types later results must match
+    cdef dict classes  # see `add_rank`; spilled runs are merged later, so `clear` keeps them
     cdef bint descending
 
     def __cinit__(self, ordering, size_t partitions):
@@ -31,6 +32,7 @@ cdef class KeyTable:
         self.descending = ordering.descending
         self.partitions = partitions
         self.example = NOTHING
+        self.classes = {}
         self.clear()
 
     cdef int clear(self) except -1:
@@ -58,10 +60,11 @@ cdef class KeyTable:
             at += 1
         return key_at(self.keys.data, self.slot(at).key) if self.slot(at).key else NULL
 
-    cdef inline Key* find(self, key, Span rank, uint32_t hashed) except? NULL:
+    cdef inline Key* find(self, key, Span rank, uint32_t hashed, Span encoded) except? NULL:
         """Return a key's header, adding the key if it is new, or NULL if it is unsupported.
 
-        The pointer is valid until the next call.
+        `encoded` is the key's encoding if that is known, and else empty. The pointer is valid until
+        the next call.
         """
         cdef size_t at = hashed
         cdef Key* found
@@ -71,19 +74,19 @@ cdef class KeyTable:
                 return found
             at += 1
         cdef uint32_t offset = self.keys.size // UNIT
-        if not self.add(key, rank):
+        if not self.add(key, rank, encoded):
             return NULL
         self.slot(at)[0] = Slot(hashed, offset)
         if 2 * self.count > self.mask:
             self.resize(2 * (self.mask + 1))
         return key_at(self.keys.data, offset)
 
-    cdef bint add(self, key, Span rank) except -1:
+    cdef bint add(self, key, Span rank, Span encoded) except -1:
         cdef Item item = Item(0, self.keys.size // UNIT, 0)
         cdef Key head = Key(0, 0, rank.size, 0, 0, 0, 0)
         group = key if self.group_key is None else call_for(self.group_key, key)
         self.order.size = 0
-        if self.group_key is not None and not add_rank(self.order, group, 0):
+        if self.group_key is not None and not add_rank(self.order, group, self.classes):
             return False
         head.group_bytes = self.order.size
         if self.sort_key is not None and not self.add_sort_rank(key):
@@ -95,15 +98,17 @@ cdef class KeyTable:
             self.scratch.size = 0
             add_written(self.scratch, group)
             item.partition = crc32(self.scratch.span()) % self.partitions
-        if self.order.size > MAX_ITEM_BYTES or encode(self.scratch, key) == REFUSED:
+        if not encoded.size and encode(self.scratch, key) != REFUSED:
+            encoded = self.scratch.span()
+        if self.order.size > MAX_ITEM_BYTES or not 0 < encoded.size <= MAX_ITEM_BYTES:
             return False
         head.order_bytes = self.order.size
-        head.encoded_bytes = self.scratch.size
+        head.encoded_bytes = encoded.size
         head.group_bytes = head.group_bytes or head.order_bytes
         item.prefix = prefix_of(self.order.span(), 0)
         self.keys.add(&head, sizeof(Key))
         self.keys.add(self.order.data, self.order.size)
-        self.keys.add(self.scratch.data, self.scratch.size)
+        self.keys.add(encoded.data, encoded.size)
         self.keys.extend(-self.keys.size % UNIT)
         self.items.add(&item, sizeof(Item))
         self.count += 1
@@ -115,7 +120,7 @@ cdef class KeyTable:
         Return False if the result has no rank, or if its types don't match those of `example`.
         """
         chosen = call_for(self.sort_key, key)
-        if not add_rank(self.order, chosen, 0):
+        if not add_rank(self.order, chosen, self.classes):
             return False
         if self.example is NOTHING:
             self.example = chosen

@@ -1,5 +1,6 @@
 """Tests that the compiled core matches the Python shuffle, and uses memory and threads safely."""
 
+import dataclasses
 import gc
 import itertools
 import math
@@ -54,6 +55,7 @@ from tests.mapreduce.engine.shuffle.strategies import (
     Day,
     NotedPoint,
     Point,
+    Record,
     Text,
     first_part,
 )
@@ -100,9 +102,32 @@ class Backwards(Point):
         return tuple(self) > tuple(other)
 
 
-@pytest.mark.parametrize("key", [Day(2000, 1, 1), NotedPoint(1, 2), Backwards(1, 2)], ids=repr)
-def test_subclass_with_its_own_state_or_order_has_no_rank(key):
+def record(name="Record", field=None, **options):
+    """Return an object of a new dataclass with one field."""
+    fields = [("n", int, field or dataclasses.field())]
+    return dataclasses.make_dataclass(name, fields, **{"frozen": True, **options})(1)
+
+
+@pytest.mark.parametrize(
+    "key",
+    [
+        *(Day(2000, 1, 1), NotedPoint(1, 2), Backwards(1, 2), Record([]), record("dateline")),
+        *(record(order=True), record(eq=False), record(frozen=False, unsafe_hash=True)),
+        record(namespace={"__eq__": lambda *_: True}),
+        record(field=dataclasses.field(compare=False)),
+        (record(), record()),  # two classes with the same name
+    ],
+    ids=repr,
+)
+def test_key_with_its_own_state_equality_or_order_has_no_rank(key):
     assert _core.rank_of(key) is _core.rank_of((1, key)) is None
+    assert _core.rank_of(record()) is not None
+
+
+def test_record_that_contains_itself_has_no_rank():
+    cycle = Record(None)
+    object.__setattr__(cycle, "content", cycle)
+    assert _core.rank_of(cycle) is None
 
 
 @given(st.lists(RANKED, max_size=12))
@@ -342,7 +367,7 @@ def test_unpicklable_result_of_a_fold_is_reported_with_its_key(path):
 
 def test_times_named_tuples_and_folded_objects_stay_in_the_compiled_core():
     collector = new_collector("bytes", Fold(operator.add))
-    keys = [date.min, (datetime(2024, 1, 1, tzinfo=ROME), "a"), Point(1, datetime.min)]
+    keys = [date.min, (datetime(2024, 1, 1, tzinfo=ROME), "a"), Point(1, Record(2))]
     collector.collect([(key, [1.5]) for key in keys * 3])
     assert isinstance(collector._held, _core.Buffer)
 
@@ -425,7 +450,9 @@ def test_compiled_core_and_python_give_identical_float_sums_after_spills(combine
 
 
 WORD, MOMENT, BYTE = "one text", Day(2020, 1, 2), b"x"
-SHARED_KEYS = st.sampled_from([WORD, (WORD, WORD), MOMENT, BYTE, date.max, Point(WORD, WORD)])
+SHARED_KEYS = st.sampled_from(
+    [WORD, (WORD, WORD), MOMENT, BYTE, date.max, Point(WORD, WORD), Record(WORD)]
+)
 SHARED = st.sampled_from(
     [
         *(WORD, MOMENT, BYTE, "y", "Y".lower(), math.nan, (WORD, WORD), [WORD, WORD]),
@@ -497,6 +524,7 @@ def test_a_key_may_have_very_many_values(path, memory_bytes, sort_values, monkey
         ([[("a", 1), (("b", math.nan), 1)]], PLAIN, "nan can't be a key"),
         ([[(1, 1), ("a", 1)]], Ordering(sort_key=first_part), "1 and 'a' can't be compared"),
         ([[(1, 1)], [("a", 1)]], Ordering(sort_key=first_part), "1 and 'a' can't be compared"),
+        ([[(1, 1), (2, 1)]], Ordering(sort_key=Record), "can't be compared"),
     ],
 )
 def test_unorderable_keys_are_refused_by_compiled_core_and_python(path, maps, ordering, message):
