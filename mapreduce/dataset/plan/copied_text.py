@@ -30,6 +30,7 @@ from mapreduce.dataset.verbs.rows import Select
 from mapreduce.dataset.verbs.spellings import Respell
 from mapreduce.dataset.verbs.writers import Rows
 
+_Place = Literal["items", "values", "output"]
 _PASS_ON_VALUES = Call, Awaited, Sample, SplitPart, KeyBy, RandomKeys
 """The operations that may look at all fields of a row, and pass its values on."""
 
@@ -116,28 +117,35 @@ def keep(
                 return typed_after
         return operation.wanted(typed_after)
 
+    wanted_after_chain = pruning.wanted_after(steps, lambda op, following: op.wanted(following))
     for chain, typed in pruning.wanted_after(steps, typed_before).items():
         typed_after: dict[int, Wanted] = {}
+        wanted = wanted_after_chain[chain]
         last_function = 0
+        needs_text = True
         for at, operation in reversed(list(enumerate(chain.operations))):
             typed_after[at] = typed
             if not last_function and typed_before(operation, ONLY_NAMES).names is None:
                 last_function = at
+                # If all fields that are used later need their types, no text reaches the output.
+                needs_text = wanted.names is None or wanted != typed
             typed = typed_before(operation, typed)
-        _keep_in_chain(chain, typed_after, last_function, plain)
+            wanted = operation.wanted(wanted)
+        rows_are = _place_of_rows(chain.operations, last_function) if needs_text else None
+        _keep_in_chain(chain, typed_after, last_function, rows_are, plain)
 
 
 def _keep_in_chain(
     chain: Chain,
     typed_after: Mapping[int, Wanted],
     last_function: int,
+    rows_are: _Place | None,
     plain: Collection[FieldName],
 ) -> None:
     def is_copied(name: FieldName, typed: Wanted) -> bool:
         return name not in plain and not typed.includes(str(name))
 
     operations = list(chain.operations)
-    rows_are = _place_of_rows(operations, last_function)
     notations: dict[FieldName, str] = {}
     remembers = False
     for at, operation in enumerate(operations):
@@ -159,9 +167,7 @@ def _keep_in_chain(
     chain.operations = tuple(operations)
 
 
-def _place_of_rows(
-    operations: Sequence[Operation], at: int
-) -> Literal["items", "values", "output"] | None:
+def _place_of_rows(operations: Sequence[Operation], at: int) -> _Place | None:
     """Return where the rows are among an operation's results, or None if their objects are lost."""
     operation = operations[at]
     if not isinstance(operation, _PASS_ON_VALUES) or isinstance(operation, CountBy | MapTables):

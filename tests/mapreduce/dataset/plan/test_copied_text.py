@@ -69,6 +69,13 @@ def test_function_may_move_a_value_or_replace_it():
     assert text_of("out.csv") == ["1.10,2.1", "1.1,2.1", "2,3.0"]
 
 
+def test_no_text_is_recorded_if_only_aggregates_reach_the_output(both_paths, monkeypatch):
+    monkeypatch.delattr(spellings.Spellings, "record")
+    totals = releases().map(typed).aggregate("ok", most=("version", "max")).sort("ok")
+    totals.write("out.csv", **HERE)
+    assert text_of("out.csv") == ["False,2.0", "True,1.1"]
+
+
 def test_operations_after_a_function_still_see_types():
     releases().filter(bool).filter("size > 999").sort("version").write("out.csv", **HERE)
     assert text_of("out.csv") == ["1,1.1,2000.0,TRUE,NA,5/13/2024", "2,1.1,2000.0,true,,12/31/2024"]
