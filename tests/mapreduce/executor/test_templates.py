@@ -280,6 +280,20 @@ def test_actions_on_tables_preload_pandas_only_after_a_task_imported_it(tmp_path
 
 
 @pytest.mark.long
+def test_pandas_is_not_preloaded_for_a_function_on_the_rows_of_a_csv_file(tmp_path: Path) -> None:
+    (tmp_path / "in.csv").write_text("n\n" + "1.5\n" * 100_000)
+    printed = program(
+        tmp_path,
+        """
+        def loaded(row):
+            return "pyarrow" in sys.modules, "pandas" in sys.modules
+        print(*Dataset.read("in.csv").map(loaded).distinct().collect())
+        """,
+    )
+    assert printed.strip() == "(True, False)"
+
+
+@pytest.mark.long
 def test_variables_and_thread_counts_apply_before_a_library_is_imported(tmp_path: Path) -> None:
     pytest.importorskip("threadpoolctl")
     printed = program(
