@@ -3,6 +3,7 @@
 
 from cpython.object cimport PyTypeObject
 from cpython.ref cimport Py_DECREF, Py_INCREF
+from cpython.tuple cimport PyTuple_New, PyTuple_SET_ITEM
 from libc.stdint cimport uint8_t
 
 from itertools import islice
@@ -14,6 +15,8 @@ cdef extern from *:
     void Py_SET_TYPE(object instance, PyTypeObject* new)
 
 source_checksum = SOURCE_CHECKSUM
+
+cdef object ABSENT = object()
 
 
 def classes_of(values):
@@ -51,6 +54,25 @@ def alike_columns(list rows not None, list names not None):
         except KeyError:
             return None
     return dict(zip(keys, columns))
+
+
+def split_fields(dict row not None, tuple names not None, tuple kinds not None, Py_ssize_t count):
+    if not 0 <= count <= len(names) == len(kinds):
+        raise ValueError("names, kinds and count don't match")
+    first = fields_between(row, names, kinds, 0, count)
+    rest = None if first is None else fields_between(row, names, kinds, count, len(names))
+    return None if rest is None else (first, rest)
+
+
+cdef tuple fields_between(dict row, tuple names, tuple kinds, Py_ssize_t start, Py_ssize_t stop):
+    cdef tuple values = PyTuple_New(stop - start)
+    for at in range(start, stop):
+        value = row.get(names[at], ABSENT)
+        if value is ABSENT or type(value) not in <set?>kinds[at]:
+            return None
+        Py_INCREF(value)  # the next call steals a reference
+        PyTuple_SET_ITEM(values, at - start, value)
+    return values
 
 
 def opening_brackets(bytes text not None):

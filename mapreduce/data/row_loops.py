@@ -2,7 +2,7 @@
 
 import itertools
 from collections.abc import Callable, Iterable, Iterator
-from operator import itemgetter
+from operator import contains, itemgetter
 from typing import Any
 
 from mapreduce import extensions
@@ -29,6 +29,21 @@ def alike_columns(rows: list[Any], names: list[str]) -> dict[str, list[Any]] | N
         return {name: list(map(itemgetter(name), rows)) for name in names}
     except KeyError:
         return None
+
+
+def split_fields(
+    row: dict[Any, Any], names: tuple[str, ...], kinds: tuple[set[type], ...], count: int
+) -> tuple[tuple[Any, ...], tuple[Any, ...]] | None:
+    """Return the first `count` of the named fields, and the other named fields.
+
+    Returns None if a field is absent, or if its type is not in its set in `kinds`.
+    """
+    try:
+        values = tuple([row[name] for name in names])
+    except KeyError:
+        return None
+    is_known = all(map(contains, kinds, map(type, values)))
+    return (values[:count], values[count:]) if is_known else None
 
 
 def opening_brackets(text: bytes) -> int:
@@ -84,5 +99,6 @@ if _IS_COMPILED:
     classes_of = _row_loops.classes_of
     has_plain_values = _row_loops.has_plain_values
     alike_columns = _row_loops.alike_columns
+    split_fields = _row_loops.split_fields
     opening_brackets = _row_loops.opening_brackets
     class_changer = _row_loops.class_changer

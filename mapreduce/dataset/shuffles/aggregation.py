@@ -30,7 +30,7 @@ from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.wanted import ALL, ONLY_NAMES, Wanted
-from mapreduce.data.row_loops import classes_of
+from mapreduce.data.row_loops import classes_of, split_fields
 from mapreduce.dataset.base import remembered
 from mapreduce.dataset.base.arguments import check_choice
 from mapreduce.dataset.base.fields import (
@@ -64,7 +64,7 @@ HELD_SHARE = 16
 """A map task holds values in up to 1/16 of its memory, so that it emits each key less often."""
 _GROUP_BYTES = 200
 """The memory of a key's list and its entry in a dict."""
-_SIMPLE = CANONICAL | {datetime, Decimal}
+_SIMPLE: frozenset[Any] = CANONICAL | {datetime, Decimal}
 """The types whose values are immutable, and are missing only if they are None."""
 
 TALLY_ROWS = 16
@@ -325,47 +325,38 @@ class PartialRows(MakesKeys):
         """Yield each item's key, and its values for the columns that need a value.
 
         If all of these are fields, one call extracts them. `_Column.value` then checks only the
-        first row with each combination of `_SIMPLE` types.
+        first value of each `_SIMPLE` type.
         """
         columns = [col for col in self.columns if not col.counts_items]
-        are_fields = not self.may_change and all(col.of is not None for col in columns)
-        key_of = _getter(self.keys)
-        values_of = _getter([col.of for col in columns])
-        checked: set[tuple[type, ...]] = set()
-        types: tuple[type, ...] = (object,)
+        sources = (*self.keys, *(col.of for col in columns))
+        names = tuple(source.name for source in sources if type(source) is Field)
+        are_fields = bool(names) and len(names) == len(sources)
+        checked: list[set[type]] = [set() for _ in columns]
+        kinds: tuple[set[type], ...] = (*(set(_SIMPLE) for _ in self.keys), *checked)
+        key_size = len(self.keys)
         for item in items:
             if are_fields:
                 try:
                     row = item if type(item) is dict else tabular.as_row(item)
-                    pair = key_of(row), (values := values_of(row))
-                    types = tuple(map(type, values))
-                except Exception:  # the functions below report the error, with its remedy
-                    types = (object,)
-                if types in checked:
+                except Exception as error:
+                    fail(sources[0], error, item, context)
+                if pair := split_fields(row, names, kinds, key_size):
                     yield pair
                     continue
             key = []
-            copies = []
+            values = []
             try:
                 for function in self.keys:
                     key.append(function(item))
                 for column in columns:
                     function = column.of or column.value
-                    copies.append(column.value(item))
+                    values.append(column.value(item))
             except Exception as error:
                 fail(function, error, item, context)
-            if are_fields and _SIMPLE.issuperset(types):
-                checked.add(types)
-            yield tuple(key), tuple(copies)
-
-
-def _getter(fields: Iterable[object]) -> Callable[[Any], tuple[Any, ...]]:
-    """Return a function that gives a tuple of a row's values for the `Field`s among `fields`."""
-    names = [field.name for field in fields if type(field) is Field]
-    if len(names) == 1:
-        [name] = names
-        return lambda row: (row[name],)
-    return operator.itemgetter(*names) if names else lambda row: ()
+            for known, value in zip(checked, values) if are_fields else ():
+                if type(value) in _SIMPLE:
+                    known.add(type(value))
+            yield tuple(key), tuple(values)
 
 
 def _grouped(pairs: Iterator[Pair], limit_bytes: int) -> dict[Any, tuple[Any, list[Any]]]:

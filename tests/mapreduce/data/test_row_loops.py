@@ -51,6 +51,16 @@ def test_alike_columns_returns_none_if_rows_differ_in_fields_or_type(loops, othe
     assert loops.alike_columns([{"a": 1, "b": 2}, other], ["a", "b"]) is None
 
 
+def test_split_fields_returns_none_for_an_absent_field_or_another_type(loops):
+    row = {"a": 1, "b": None, "c": "x"}
+    kinds = {str}, {int, NoneType}, {int}
+    assert loops.split_fields(row, ("c", "b", "a"), kinds, 1) == (("x",), (None, 1))
+    assert loops.split_fields(row, ("c", "a", "a"), kinds, 3) == (("x", 1, 1), ())
+    assert loops.split_fields(row, ("c", "d", "a"), kinds, 1) is None
+    assert loops.split_fields(row, ("c", "a", "b"), kinds, 1) is None
+    assert loops.split_fields({**row, "c": Text("x")}, ("c", "b", "a"), kinds, 1) is None
+
+
 @pytest.mark.parametrize("alphabet", [b"[{", b'[]{}"', bytes(range(256))], ids=len)
 def test_opening_brackets_are_counted_in_texts_of_any_length(loops, alphabet):
     for size in [*range(300), 70_000]:
