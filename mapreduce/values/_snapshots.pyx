@@ -5,14 +5,12 @@
 cimport cython
 from cpython.dict cimport PyDict_Next
 from cpython.list cimport PyList_GET_ITEM
-from cpython.object cimport PyObject, PyObject_GenericSetAttr, PyTypeObject
+from cpython.object cimport Py_TYPE, PyObject, PyObject_GenericSetAttr, PyTypeObject
 
 cdef extern from *:
     const unsigned long SOURCE_CHECKSUM  # setup.py defines it
     Py_ssize_t Py_REFCNT(PyObject* value)
     object PyType_GenericAlloc(PyTypeObject* kind, Py_ssize_t items)
-    object PyObject_GenericGetDict(object instance, void* context)
-    int PyObject_GenericSetDict(object instance, object attributes, void* context) except -1
 
 source_checksum = SOURCE_CHECKSUM
 
@@ -141,10 +139,7 @@ cdef class Copier:
             return self.of_tuple(value, memo, depth)
         if form == OPAQUE:
             return NEEDS_PICKLE
-        if form == IN_DICT:
-            attributes = PyObject_GenericGetDict(value, NULL)
-        else:
-            attributes = (state_of(value) or (None, {}))[1]
+        attributes = value.__dict__ if form == IN_DICT else (state_of(value) or (None, {}))[1]
         if type(attributes) is not dict:
             return NEEDS_PICKLE
         copies = self.part(<PyObject*>attributes, memo, depth)
@@ -154,9 +149,10 @@ cdef class Copier:
             return value
         if has_hooks:
             return NEEDS_PICKLE
-        copy = PyType_GenericAlloc(<PyTypeObject*>type(value), 0)
+        copy = PyType_GenericAlloc(Py_TYPE(value), 0)
         if form == IN_DICT:
-            PyObject_GenericSetDict(copy, copies, NULL)
+            # With PyObject_GenericSetDict, Python 3.13.0 would not find the attributes.
+            PyObject_GenericSetAttr(copy, "__dict__", copies)
         else:
             for name, part in (<dict>copies).items():
                 PyObject_GenericSetAttr(copy, name, part)
