@@ -19,7 +19,7 @@ from mapreduce.data.formats import tabular
 from mapreduce.dataset.base.operations import Operation
 from mapreduce.values.snapshots import IMMUTABLE
 
-_NEVER_MISSING = IMMUTABLE - {float}
+_NEVER_MISSING = {kind for kind in IMMUTABLE if kind is not float and kind.__module__ != "numpy"}
 
 
 @dataclass(frozen=True)
@@ -170,7 +170,7 @@ def _without_nan(value: Any) -> Any:
     kind = type(value)
     if kind is dict:
         for part in value.values():  # this loop saves a copy of most rows
-            if type(part) not in IMMUTABLE or (type(part) is float and part != part):
+            if type(part) not in _NEVER_MISSING and (type(part) is not float or part != part):
                 return {name: _without_nan(part) for name, part in value.items()}
         return value
     if kind in _NEVER_MISSING:

@@ -11,6 +11,7 @@ import pytest
 
 from mapreduce import Dataset
 from mapreduce.engine.plan import plan_version
+from mapreduce.values.snapshots import snapshot
 
 SALES = Dataset.from_arrow(pandas.DataFrame({"shop": list("aab"), "day": list("xyz"), "sold": 4}))
 
@@ -76,6 +77,7 @@ SpreadTuple = namedtuple("SpreadTuple", "sd")
     ],
 )
 def test_nan_from_a_pandas_function_is_a_missing_value(way, wrap, run):
+    snapshot([numpy.float32(1), numpy.float64(1)])  # from now on, these types count as immutable
     spreads = way(lambda frame: wrap(frame.sold.std()))
     assert run(spreads) == [{"sd": 0}, {"sd": None}]
     assert run(spreads.filter("round(sd, 1) > 100")) == []
