@@ -7,7 +7,7 @@ import json
 import re
 from codecs import getincrementaldecoder
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -25,6 +25,8 @@ COMPRESSED_BYTES = 2 * codecs.OUTPUT_BYTES
 """How many bytes of a compressed file are read: enough for the first decompressed block."""
 PARQUET_BYTES = 16 << 20
 """The size limit for previews of Parquet files, which are read in full."""
+ROW_GROUP_BYTES = 128 << 20
+"""The limit for the uncompressed size of such a file's first row group."""
 ROWS = 50
 _LIMIT = f"a preview is limited to {TEXT_BYTES >> 10} KiB"
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f]")
@@ -136,7 +138,7 @@ def _tab_rows(text: str) -> list[list[str]]:
 
 def _csv_rows(text: str, is_whole: bool) -> list[list[str]]:
     """Return up to `ROWS` + 1 complete rows, or raise `_NotATable`."""
-    reader = csv.reader(io.StringIO(text), strict=True)
+    reader = csv.reader(io.StringIO(text), delimiter=_delimiter(text), strict=True)
     rows: list[list[str]] = []
     try:
         for row in itertools.islice(filter(None, reader), ROWS + 1):
@@ -147,9 +149,18 @@ def _csv_rows(text: str, is_whole: bool) -> list[list[str]]:
     except csv.Error:
         is_cut_off = not is_whole and reader.line_num == text.count("\n")
         if not is_cut_off:
-            quote = "a quote that does not enclose a comma-separated field"
+            quote = "a quote that does not enclose a whole field"
             raise _NotATable(f"row {len(rows) + 1} has {quote}") from None
     return rows
+
+
+def _delimiter(text: str) -> str:
+    """Return the delimiter that a job would detect, or a comma if that is unclear."""
+    reading: Any = formats.reading("csv:header=yes")
+    try:
+        return str(reading.with_delimiter(whole_file(""), text.split("\n")[:ROWS])[0].separator)
+    except DynamoError:
+        return ","
 
 
 def _indented(text: str) -> str:
@@ -176,7 +187,7 @@ def _readable(scalar: str) -> str:
 
 
 def _parquet(name: str, content: bytes) -> Preview:
-    if not content:
+    if not content or _first_row_group_bytes(content) > ROW_GROUP_BYTES:
         return Preview(note="This Parquet file is too large for a preview.")
     columns: list[str] = []
     rows: list[list[str]] = []
@@ -203,6 +214,16 @@ def _parquet(name: str, content: bytes) -> Preview:
         _control_note("".join(map("".join, rows))),
     )
     return Preview(columns, [list(map(_escaped, row)) for row in rows], note=note)
+
+
+def _first_row_group_bytes(content: bytes) -> int:
+    """Return the uncompressed size of the first row group, or 0 if the reader must explain more."""
+    try:
+        from pyarrow.parquet import read_metadata
+
+        return int(read_metadata(io.BytesIO(content)).row_group(0).total_byte_size)
+    except (ImportError, OSError, ValueError, IndexError):
+        return 0
 
 
 def _cut(text: str) -> str:

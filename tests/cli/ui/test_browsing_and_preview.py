@@ -113,6 +113,17 @@ def test_json_preview_of_ordinary_values_is_indented_like_the_standard_library()
     assert text == json.dumps(value, indent=2, ensure_ascii=False)
 
 
+def test_csv_preview_detects_the_delimiter() -> None:
+    table = shown("a.csv", b"town;price\nOslo;1,5\nRome;2\n")
+    assert (table.rows, table.note) == ([["town", "price"], ["Oslo", "1,5"], ["Rome", "2"]], "")
+
+
+def test_small_parquet_file_with_a_huge_row_group_has_no_preview(monkeypatch) -> None:
+    monkeypatch.setattr("dynamo.cli.ui.preview.ROW_GROUP_BYTES", 100_000)
+    content = b"".join(block for block, _ in formats.encode("parquet", [("a", bytes(200_000))]))
+    assert "too large" in shown("a.parquet", content).note
+
+
 def test_parquet_file_is_previewed_as_a_table() -> None:
     pairs = [("be", 2), ("<b>", 1)]
     content = b"".join(block for block, _ in formats.encode("parquet", pairs))
