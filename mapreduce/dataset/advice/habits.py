@@ -172,7 +172,6 @@ OF_GROUPS = {
 """The attributes that mean something else on the result of `group_by`."""
 
 SYNTAX = {
-    "len()": _lines("ds.count()  # runs the pipeline", "ds.collect()  # a list of all items"),
     "item assignment": f"ds = {_WITH_COLUMNS}",
     "item deletion": f"ds = {_DROP}",
     "assignment to columns": f"ds = {_RENAME}",

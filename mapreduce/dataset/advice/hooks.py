@@ -1,19 +1,14 @@
 """`Advised`, the base class that adds advice to the errors for a wrong use of a dataset."""
 
+import abc
 import functools
 import inspect
+import sys
 from collections.abc import Callable
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from mapreduce.errors import JobError
-
-
-class Unsupported(TypeError, AttributeError):
-    """A dataset doesn't support `len` or subscripts.
-
-    `list(dataset)` ignores a `TypeError` from `len`, and `hasattr` an `AttributeError`.
-    """
 
 
 def _messages() -> ModuleType:
@@ -28,7 +23,7 @@ def _no_attribute(name: str, advise: Callable[[], str]) -> NoReturn:
     raise AttributeError(message, name=name)  # with `name`, Python appends no guess of its own
 
 
-class _AdvisedClass(type):
+class _AdvisedClass(abc.ABCMeta):
     """The metaclass that gives advice for names such as `Dataset.read_csv`."""
 
     if not TYPE_CHECKING:  # type checkers would accept every attribute
@@ -36,20 +31,15 @@ class _AdvisedClass(type):
         def __getattr__(cls, name):
             _no_attribute(name, lambda: _messages().for_class_attribute(name, dir(cls)))
 
-        @property
-        def __mro__(cls):
-            # `isinstance(dataset, Sized)` searches these classes for `__len__`. The answer must
-            # be False, or `polars.DataFrame` and `pandas.Series` would not iterate over a dataset.
-            return tuple(base for base in cls.mro() if base is not Advised)
-
 
 class Advised(metaclass=_AdvisedClass):
     """A base class whose special methods only raise errors with advice."""
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
+        is_ours = cls.__module__.startswith("mapreduce.")
         for name, member in list(vars(cls).items()):
-            if name.startswith("_"):
+            if name.startswith("_") or not is_ours:
                 continue
             if isinstance(member, staticmethod):
                 setattr(cls, name, staticmethod(_advising(member.__func__)))
@@ -63,6 +53,8 @@ class Advised(metaclass=_AdvisedClass):
     if not TYPE_CHECKING:  # type checkers must go on reporting these uses
 
         def __getattr__(self, name):
+            if name in dir(type(self)):  # a subclass's property has raised an AttributeError
+                return object.__getattribute__(self, name)
             _no_attribute(
                 name, lambda: _messages().for_attribute(name, dir(self), self._group_fields())
             )
@@ -73,21 +65,17 @@ class Advised(metaclass=_AdvisedClass):
             super().__setattr__(name, value)
 
         def __getitem__(self, key):
-            raise Unsupported(_messages().for_subscript(key, self._group_fields()))
+            raise TypeError(_messages().for_subscript(key, self._group_fields()))
 
         def __setitem__(self, key, value):
-            raise Unsupported(_messages().for_syntax("item assignment"))
+            raise TypeError(_messages().for_syntax("item assignment"))
 
         def __delitem__(self, key):
-            raise Unsupported(_messages().for_syntax("item deletion"))
+            raise TypeError(_messages().for_syntax("item deletion"))
 
-        @property
-        def __len__(self):
-            # This is a property so that `hasattr(dataset, "__len__")` is False.
-            raise Unsupported(_messages().for_syntax("len()"))
-
-        def __bool__(self):
-            return True  # otherwise Python would call `__len__`
+        def __arrow_array__(self, type=None):
+            # pyarrow takes an object with `__getitem__` for a sequence, and would call `len`.
+            return sys.modules["pyarrow"].array(list(self), type)
 
 
 def _advising(method: Callable[..., Any]) -> Callable[..., Any]:

@@ -24,6 +24,9 @@ def file_remedy(error: Exception) -> str:
     path = error.filename if isinstance(error, FileNotFoundError) else None
     if not isinstance(path, str) or PurePath(path).is_absolute():
         return ""
+    frames = (frame for frame, _ in traceback.walk_tb(error.__traceback__))
+    if any(frame.f_globals.get("__name__") == "subprocess" for frame in frames):
+        return ""  # a program is missing
     name = PurePath(path).name
     return (
         f"if {path!r} exists in your folder but the task runs elsewhere, send the file with "

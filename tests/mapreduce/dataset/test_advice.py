@@ -1,5 +1,6 @@
 """A spelling from pandas or another library raises an error that shows our spelling."""
 
+import abc
 import copy
 import datetime
 import inspect
@@ -15,6 +16,7 @@ from pathlib import Path
 
 import pandas
 import polars
+import pyarrow
 import pytest
 
 import mapreduce
@@ -107,7 +109,6 @@ GUESSES = {
     "ds['tax'] = 1": "ds = ds.with_columns(",
     "del ds['price']": "ds = ds.drop(",
     "ds.columns = ['a']": "ds = ds.rename(",
-    "len(ds)": "ds.count()",
     "ds.groupby('day').price.sum()": "ds.aggregate(",
     "ds.group_by('day').cost.sum()": 'ds.aggregate("day", rows="count", result=("cost", "sum"))',
     "ds.group_by(['a', 'b'])['cost']": 'ds.aggregate(["a", "b"], rows="count", result=("cost", ',
@@ -203,6 +204,21 @@ def test_a_dataset_is_an_iterable_without_a_length_for_other_libraries(names):
     assert pandas.Series(numbers).tolist() == [0, 1, 2]
     assert pandas.DataFrame(names["ds"]).shape == polars.DataFrame(names["ds"]).shape == (2, 4)
     assert dict(inspect.getmembers(numbers)).keys() >= {"map", "collect"}
+    assert all(hasattr(numbers, name) for name in dir(numbers))
+    assert pyarrow.table({"n": numbers})["n"].to_pylist() == [0, 1, 2]
+
+
+def test_a_subclass_keeps_its_own_methods_and_errors():
+    class Mine(Dataset, abc.ABC):
+        async def fetch(self): ...
+
+        @property
+        def broken(self):
+            return None.missing
+
+    assert inspect.iscoroutinefunction(Mine.fetch)
+    with pytest.raises(AttributeError, match="'NoneType' object has no attribute 'missing'"):
+        _ = Mine(Dataset.range(1)._node).broken
 
 
 @pytest.mark.slow

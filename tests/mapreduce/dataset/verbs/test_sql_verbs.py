@@ -339,7 +339,10 @@ def test_sql_can_sum_hundreds_of_columns(count):
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("term", "count", "message"),
-    [("n + ", 1100, r"fewer than 1,000 levels.*c\]\)$"), ("1, ", 20_000, "the limit is 25,000")],
+    [
+        ("n + ", 1100, r"fewer than 1,000 levels.*c\]\)\nfor example"),
+        ("1, ", 20_000, "the limit is 25,000"),
+    ],
 )
 def test_oversized_expression_is_refused_and_error_names_limit(term, count, message, monkeypatch):
     monkeypatch.setattr(parsing, "MAX_TOKENS", parsing.MAX_TOKENS // 100)
