@@ -1,9 +1,11 @@
 """Makes sure that a task's chain of operations fits on the call stack.
 
 Each operation is a generator that pulls items from the operation before it, so the stack grows with
-the chain. Python's recursion limit can be raised, but the stack of the interpreter itself can't.
+the chain. So a task raises Python's recursion limit, and the size limit of the main thread's stack.
 """
 
+import contextlib
+import resource
 import sys
 from collections.abc import Sequence
 
@@ -17,6 +19,8 @@ MAX_OPERATIONS = 1100
 FRAMES_PER_OPERATION = 10
 OTHER_FRAMES = 3000
 """The frames for the engine, the user's functions, and recursion into deeply nested JSON values."""
+BYTES_PER_FRAME = 4 << 10
+"""The stack space for each frame. Recursion through the key of `sorted` needs about 2.5 KiB."""
 
 
 def check_length(operations: Sequence[Operation]) -> None:
@@ -37,3 +41,13 @@ def reserve(operations: Sequence[Operation], context: Context) -> None:
     if (limit := sys.getrecursionlimit()) < needed:
         context.ending.callback(sys.setrecursionlimit, limit)
         sys.setrecursionlimit(needed)
+        _enlarge_stack(needed * BYTES_PER_FRAME, context)
+
+
+def _enlarge_stack(size_bytes: int, context: Context) -> None:
+    """Let the stack grow, so that endless recursion raises `RecursionError` instead of crashing."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_STACK)
+    if soft != resource.RLIM_INFINITY and soft < size_bytes:
+        with contextlib.suppress(ValueError, OSError):  # the system may not allow a larger stack
+            resource.setrlimit(resource.RLIMIT_STACK, (size_bytes, hard))
+            context.ending.callback(resource.setrlimit, resource.RLIMIT_STACK, (soft, hard))

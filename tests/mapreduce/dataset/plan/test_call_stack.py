@@ -1,6 +1,7 @@
 """Long pipelines and deeply nested values give their result, or an error that says what to do."""
 
 import json
+import resource
 import sys
 
 import pyarrow as pa
@@ -10,7 +11,7 @@ import pytest
 from dynamo import files
 from mapreduce import Cluster, Dataset
 from mapreduce.dataset.plan import call_stack
-from mapreduce.errors import JobError
+from mapreduce.errors import JobError, JobFailed
 
 INLINE = {"runner": "inline", "max_attempts": 1}
 
@@ -49,9 +50,20 @@ def repeated(operation, count):
 @pytest.mark.max_cases(quick=1, slow=2)
 @pytest.mark.parametrize("operation", OPERATIONS)
 def test_task_applies_a_thousand_operations(operation):
-    limit = sys.getrecursionlimit()
+    limits = sys.getrecursionlimit(), resource.getrlimit(resource.RLIMIT_STACK)
     assert repeated(operation, 1000).collect(**INLINE) == [{"score": 1000}]
-    assert sys.getrecursionlimit() == limit
+    assert (sys.getrecursionlimit(), resource.getrlimit(resource.RLIMIT_STACK)) == limits
+
+
+def endless_sort(row):
+    return sorted([row], key=endless_sort)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="a running process can't enlarge its stack")
+def test_endless_recursion_after_a_long_chain_does_not_crash():
+    with pytest.raises(JobFailed, match="RecursionError"):
+        repeated("map", 200).map(endless_sort).collect(processes=1, max_attempts=1)
 
 
 def test_longer_chain_is_refused_before_the_job_starts(monkeypatch):
