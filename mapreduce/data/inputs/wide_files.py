@@ -33,9 +33,16 @@ def without_empty_splits(
     if len(splits) > MAX_SPLITS:
         return splits
 
+    ordinary_inputs: set[int] = set()
+
     @functools.cache
     def starts_in(file: Slice) -> list[int] | None:
-        return _row_group_starts(file, inputs[file.input], store)
+        # An input's files usually have the same columns, so one ordinary file ends the search.
+        if file.input in ordinary_inputs:
+            return None
+        if (starts := _row_group_starts(file, inputs[file.input], store)) is None:
+            ordinary_inputs.add(file.input)
+        return starts
 
     def is_empty(part: Slice) -> bool:
         if not (part.start and part.file_bytes) or part.missing != COMPLETE:

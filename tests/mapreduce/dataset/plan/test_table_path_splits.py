@@ -91,6 +91,22 @@ def test_wide_file_gets_no_task_without_rows(wide_file, tmp_path):
     assert [pq.read_metadata(part).num_rows for part in parts] == [4, 4, 4]
 
 
+def test_planning_examines_only_one_of_several_narrow_files(tmp_path, monkeypatch):
+    examined = []
+    footer_bytes = wide_files.footer_bytes
+
+    def recorded(file, reader):
+        examined.append(file.path)
+        return footer_bytes(file, reader)
+
+    monkeypatch.setattr(wide_files, "footer_bytes", recorded)
+    for number in range(3):
+        pq.write_table(pa.table({"id": range(100_000)}), tmp_path / f"{number}.parquet")
+    ids = Dataset.read(tmp_path / "*.parquet").to_arrow(runner="inline")
+    assert len(ids) == 300_000
+    assert len(examined) == 1
+
+
 def test_sample_of_a_wide_file_does_not_depend_on_its_empty_splits(wide_file, monkeypatch):
     def sizes_of_samples():
         samples = (Dataset.read(wide_file).select("gene0").sample(0.5, seed=n) for n in range(3))
