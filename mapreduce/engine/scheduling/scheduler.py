@@ -54,7 +54,7 @@ from mapreduce.engine.scheduling.events import JobState
 from mapreduce.engine.scheduling.outages import Outage
 from mapreduce.engine.scheduling.policy import Policy
 from mapreduce.engine.scheduling.scheduler_tables import SchedulerTables
-from mapreduce.engine.scheduling.stages import Person, ScheduledSubjob, Stage
+from mapreduce.engine.scheduling.stages import GroupUsage, Person, ScheduledSubjob, Stage
 from mapreduce.engine.scheduling.task_table import Attempt, AttemptState, Task, Worker
 
 __all__ = ["Policy", "Scheduler"]
@@ -132,6 +132,7 @@ class Scheduler(SchedulerTables):
             if event.group and other.options.group == event.group:
                 job.siblings.append(other)
                 other.siblings.append(job)
+                job.group_usage = other.group_usage
         self._jobs[job.id] = job
         self._active = fairness.admitted(job, self._active)
         self._workers.hosts.update(event.hosts)
@@ -240,6 +241,7 @@ class Scheduler(SchedulerTables):
         del self._active[job.id]
         while job.siblings:
             job.siblings.pop().siblings.remove(job)
+        job.group_usage = GroupUsage()
         self._actions.append(events.JobEnded(job.id, state, error))
 
     # Workers -------------------------------------------------------------------------------------

@@ -125,6 +125,7 @@ class SchedulerTables(StatusViews):
             self._workers.reindex(worker)
         job.stage(task.id.kind).begin(task, attempt)
         job.person.slots += attempt.claim.slots
+        job.group_usage.slots += attempt.claim.slots
         if self._places:
             self._places.give_up(job.group)
 
@@ -140,6 +141,7 @@ class SchedulerTables(StatusViews):
         job = self._jobs[attempt.id.task.job]
         if attempt.state is AttemptState.RUNNING:
             job.person.slots -= attempt.claim.slots
+            job.group_usage.slots -= attempt.claim.slots
         job.stage(attempt.id.task.kind).end(attempt, state)
         attempt.ended, attempt.ended_at = self._step, self._now
         worker = self._workers.get(attempt.worker)

@@ -166,6 +166,13 @@ class Person:
 
 
 @dataclass(slots=True, eq=False)
+class GroupUsage:
+    """The slots that the running jobs of a group occupy. A group may have hundreds of jobs."""
+
+    slots: int = 0
+
+
+@dataclass(slots=True, eq=False)
 class ScheduledSubjob:
     """The scheduler's state for one subjob. The rest of this package calls it a job."""
 
@@ -202,6 +209,8 @@ class ScheduledSubjob:
     """The workers that get no more tasks of this job, oldest exclusion first."""
     siblings: "list[ScheduledSubjob]" = field(default_factory=list, repr=False)
     """The other running jobs of the same group, such as parallel steps of one run."""
+    group_usage: GroupUsage = field(default_factory=GroupUsage)
+    """The same object in the job and in all its `siblings`."""
     place: str = ""
     """The worker on which a slot is held for the job's next stage, or "" (see `held_slots`)."""
     outage: Outage | None = None
@@ -230,10 +239,7 @@ class ScheduledSubjob:
     @property
     def slots(self) -> int:
         """The number of slots occupied by all jobs of this job's group."""
-        slots = self.maps.slots + self.reduces.slots
-        for sibling in self.siblings:
-            slots += sibling.maps.slots + sibling.reduces.slots
-        return slots
+        return self.group_usage.slots
 
     @property
     def running(self) -> int:

@@ -72,6 +72,16 @@ class TestFairness:
         finish_oldest(s, "a.1", 4)
         assert slots_by_job(s, "a.1", "a.2", "b") == {"a.1": 1, "a.2": 1, "b": 2}
 
+    def test_job_group_keeps_its_share_when_members_end_and_join(self):
+        s = with_workers("w1", slots=4)
+        s.handle(started(2, job="a.1", group="a"), 0.0)
+        s.handle(started(100, job="a.2", group="a"), 0.0)
+        s.handle(started(100, job="b"), 0.0)
+        s.handle(JobKilled("a.1"), 0.0)
+        s.handle(started(100, job="a.3", group="a"), 0.0)
+        finish_oldest(s, "b", 4)
+        assert slots_by_job(s, "a.2", "a.3", "b") == {"a.2": 2, "a.3": 0, "b": 2}
+
     def test_max_running_applies_to_a_whole_job_group(self):
         s = with_workers("w1", slots=4)
         assert len(runs(s.handle(started(2, job="a.1", group="a", max_running=3), 0.0))) == 2
