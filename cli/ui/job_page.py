@@ -10,6 +10,7 @@ from dynamo.cli.views.job_view import RUN_CELLS
 from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.serverlog import error_summary
 from mapreduce.data import formats
+from mapreduce.data.formats.delimited.row_writing import WriteRows
 from mapreduce.data.formats.separators import separator
 from mapreduce.data.locations import KEYS
 from mapreduce.engine.scheduling.events import JobState
@@ -140,6 +141,9 @@ def pandas_code(record: JobRecord, config_path: Path) -> str:
     results = f"mapreduce.Cluster({str(config_path)!r}).job({record.name!r}).results()"
     if getattr(written, "keys", True):
         return f"{results}.to_pandas()"
+    if isinstance(written, WriteRows) and written.has_header:  # `read` infers the fields' types
+        dataset = f"mapreduce.Dataset.read({record.output!r})"
+        return f"{dataset}.to_pandas(cluster={str(config_path)!r})"
     # The output was written without keys, so the keys read back are only positions. Drop them.
     if hasattr(written, "separator"):
         fields = f"line.split({separator(written.separator)!r})"

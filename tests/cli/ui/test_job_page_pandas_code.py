@@ -15,7 +15,8 @@ pandas = pytest.importorskip("pandas")
     [
         ("text", ("be", 2), {0: "be", 1: "2"}),
         ("text:keys=yes", ("be", 2), {"key": "be", "value": "2"}),
-        ("csv", {"word": "be", "n": 2}, {"word": "be", "n": "2"}),
+        ("csv", {"word": "be", "n": 2}, {"word": "be", "n": 2}),
+        ("csv:delimiter=semicolon", {"word": "be", "n": 2}, {"word": "be", "n": 2}),
         ("jsonlines", {"word": "be", "n": 2}, {"word": "be", "n": 2}),
         ("parquet", {"word": "be", "n": 2}, {"word": "be", "n": 2}),
     ],
