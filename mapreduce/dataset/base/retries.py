@@ -28,7 +28,7 @@ from mapreduce.dataset.base.arguments import check_choice
 from mapreduce.dataset.base.batch_formats import row_tables
 from mapreduce.dataset.base.operations import Function, Items, Operation, fail, items_in
 from mapreduce.dataset.base.rejects import Outcome, Rejection, without_rejections
-from mapreduce.engine.plan.task_errors import TaskError, with_wrapped
+from mapreduce.engine.plan.task_errors import TaskError, contains, with_wrapped
 from mapreduce.engine.usercode import awaiting, frames
 from mapreduce.engine.usercode.current import RETRIES_COUNTER, RepeatableCall
 from mapreduce.values.snapshots import snapshot
@@ -42,8 +42,6 @@ FIRST_DELAY_S = 1.0
 MAX_DELAY_S = 30.0
 JITTER = 0.25
 """Each delay is shortened by up to this fraction, so that tasks don't all retry at once."""
-
-_FATAL_ERRORS = MemoryError, TaskError
 
 
 @dataclass(frozen=True)
@@ -261,7 +259,7 @@ def _with_jitter(delay_s: float) -> float:
 
 def _is_fatal(error: BaseException) -> bool:
     """Return True if an error, or one that it wraps, is the fault of the task and not the item."""
-    return any(
-        isinstance(inner, _FATAL_ERRORS) or frames.is_from_task_resource(inner)
+    return contains(error, TaskError) or any(
+        isinstance(inner, MemoryError) or frames.is_from_task_resource(inner)
         for inner in with_wrapped(error)
     )

@@ -1,6 +1,7 @@
 """The decorator `remembered`."""
 
 import contextlib
+import copy
 import functools
 import inspect
 import os
@@ -41,7 +42,8 @@ def remembered(place: str | os.PathLike[str]) -> Callable[[Callable[P, T]], Call
             folder everywhere. A relative path starts in the current folder at this moment.
 
     Raises:
-        JobError: The function is a lambda, a generator or a closure, or the place can't keep files.
+        JobError: The function is a lambda, a generator or a closure, or the place can't keep its
+            answers.
 
     Examples:
         >>> @remembered("answers/shouting-v1")
@@ -69,8 +71,8 @@ def remembered(place: str | os.PathLike[str]) -> Callable[[Callable[P, T]], Call
             return await _awaited_answer(function, resolved, args, kwargs)
 
         wrapper = awaited if inspect.iscoroutinefunction(function) else call
-        places.register(wrapper, resolved)
-        return cast(Callable[P, T], functools.update_wrapper(wrapper, function, updated=()))
+        places.register(functools.update_wrapper(wrapper, function, updated=()), resolved)
+        return cast(Callable[P, T], wrapper)
 
     return decorate
 
@@ -107,6 +109,8 @@ async def _awaited_answer(
     import asyncio  # most jobs never need it
 
     call = _Call(function, place, args, kwargs)
+    # Other coroutines may modify the arguments during the lookup, but the file is already named.
+    args, kwargs = copy.deepcopy((args, kwargs))
     content = await asyncio.to_thread(call.look_up)
     if content is None:
         content = call.encode(await function(*args, **kwargs))

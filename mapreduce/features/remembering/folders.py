@@ -91,6 +91,7 @@ class _RemoteFolder:
         self._fs = fs
         self._path = path
         self._has_buckets = has_buckets
+        self._is_writable = False
 
     def read(self, name: str) -> bytes | None:
         try:
@@ -101,17 +102,27 @@ class _RemoteFolder:
     def prepare(self, name: str) -> None:
         if not self._has_buckets:
             self._fs.makedirs(f"{self._path}/{name}".rpartition("/")[0], exist_ok=True)
+        if not self._is_writable:  # a lookup does not notice a missing or read-only bucket
+            self._fs.pipe_file(probe := self._temporary(name), b"")
+            self._is_writable = True
+            self._discard(probe)
 
     def write(self, name: str, content: bytes) -> None:
         path = f"{self._path}/{name}"
         if self._has_buckets:  # an object appears only when it is complete
             self._fs.pipe_file(path, content)
             return
-        partial = f"{path}.{os.urandom(6).hex()}"
+        partial = self._temporary(name)
         try:
             self._fs.pipe_file(partial, content)
             self._fs.mv(partial, path)
         except Exception:
-            with contextlib.suppress(Exception):  # report the first error
-                self._fs.rm_file(partial)
+            self._discard(partial)
             raise
+
+    def _temporary(self, name: str) -> str:
+        return f"{self._path}/{name}.{os.urandom(6).hex()}"
+
+    def _discard(self, path: str) -> None:
+        with contextlib.suppress(Exception):  # a leftover file does no harm
+            self._fs.rm_file(path)

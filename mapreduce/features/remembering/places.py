@@ -8,9 +8,11 @@ collect its own answers. The program creates it, and a task that can't see it re
 """
 
 import contextlib
+import inspect
 import os
 import posixpath
 import re
+import sys
 import weakref
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -78,7 +80,22 @@ _places: "weakref.WeakKeyDictionary[Callable[..., Any], Place]" = weakref.WeakKe
 
 
 def register(wrapper: Callable[..., Any], place: Place) -> None:
+    """Record a function's place, unless another module's function would share its answers."""
+    for other_wrapper, other in list(_places.items()):
+        is_rival = other.folder == place.folder and other.module != place.module
+        if is_rival and other.module in sys.modules and _source(other_wrapper) != _source(wrapper):
+            raise _refusal(
+                place,
+                f"the modules {other.module} and {place.module} both have such a function, and "
+                "each would return the other's answers: give each its own place",
+            )
     _places[wrapper] = place
+
+
+def _source(wrapper: Callable[..., Any]) -> tuple[str, int]:
+    """Identify a definition, also if its file is both run as a script and imported."""
+    code = inspect.unwrap(wrapper).__code__
+    return Path(code.co_filename).name, code.co_firstlineno
 
 
 def for_local_paths(spec: JobSpec, *, has_other_machines: bool) -> JobSpec:

@@ -74,6 +74,15 @@ def test_failed_call_to_a_storage_never_repeats_a_paid_call(kind, function, tmp_
 
 
 @pytest.mark.long
+def test_nothing_is_paid_if_the_bucket_is_missing(tmp_path):
+    with storages.bucket(tmp_path):
+        service = Service("s3://mistyped/answers", tmp_path / "bill")
+        with pytest.raises(JobError, match=r"the function was not called: .*bucket does not exist"):
+            service.ask("a")
+    assert service.paid() == []
+
+
+@pytest.mark.long
 def test_failed_call_to_the_store_never_repeats_a_paid_call(tmp_path, monkeypatch):
     storage = storages.Storage(tmp_path)
 

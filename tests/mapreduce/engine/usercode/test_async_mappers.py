@@ -11,7 +11,7 @@ import pytest
 
 from dynamo.cli.jobs.job_description import describe
 from dynamo.store import MemoryStore
-from mapreduce import Dataset, Input, Job, Mapper, Reducer, Step
+from mapreduce import Dataset, Input, Job, Mapper, Reducer, Step, remembered
 from mapreduce.engine.plan.options import CONCURRENCY
 from mapreduce.engine.runs import effects
 from mapreduce.engine.runs.lifecycle import Begin
@@ -294,12 +294,27 @@ def test_async_mapper_from_a_factory_has_the_default_concurrency(words):
     assert (service.calls, service.most_at_once) == (Counter(WORDS), CONCURRENCY)
 
 
+class Remembering(Mapper):
+    def map(self, key, value):
+        @remembered("answers")
+        def ask(number):
+            return number
+
+        yield key, ask(value)
+
+
 @pytest.mark.parametrize(
-    ("kind", "backups", "expected"), [(Picky, None, 0), (Picky, True, 1), (Mapper, None, 1)]
+    ("kind", "backups", "expected"),
+    [
+        *((kind, None, 0) for kind in (Picky, Remembering)),
+        *((kind, True, 1) for kind in (Picky, Remembering)),
+        (Mapper, None, 1),
+    ],
 )
-def test_the_first_result_of_an_async_mapper_turns_backups_off(
-    kind, backups, expected, monkeypatch
+def test_the_first_result_of_an_async_or_remembering_mapper_turns_backups_off(
+    kind, backups, expected, monkeypatch, tmp_path
 ):
+    monkeypatch.chdir(tmp_path)
     results, attempt = [], attempts.run_attempt
 
     def noted(*arguments, **options):

@@ -7,6 +7,7 @@ import os
 import shutil
 import subprocess
 import sys
+import types
 from pathlib import Path
 
 import pytest
@@ -106,6 +107,35 @@ def test_functions_without_an_identifying_name_are_refused():
         remembered(closure)
 
 
+def test_functions_of_two_modules_do_not_share_answers(monkeypatch):
+    def load(module, file, place):
+        monkeypatch.setitem(sys.modules, module, loaded := types.ModuleType(module))
+        source = f"@remembered({place!r})\ndef ask(): return {file!r}"
+        loaded.remembered = remembered
+        exec(compile(source, file, "exec"), vars(loaded))
+        return loaded.ask
+
+    assert load("topic", "topic.py", "answers")() == "topic.py"
+    assert load("topic_as_script", "topic.py", "answers")() == "topic.py"
+    with pytest.raises(JobError, match="topic and mood both have such a function"):
+        load("mood", "mood.py", "answers")
+    assert load("mood", "mood.py", "moods")() == "mood.py"
+
+
+def test_async_function_receives_the_arguments_that_name_its_answer():
+    @remembered("answers")
+    async def ask(request):
+        return request["prompt"].upper()
+
+    request = {}
+
+    async def label(text):
+        request["prompt"] = text
+        return await ask(request)
+
+    assert Dataset.from_items(TEXTS, per_task=6).map(label).collect(runner="inline") == ANSWERS
+
+
 def test_places_that_keep_no_files_are_refused():
     for place in "", "memory://a", "keys:a", "zip://a::file:///b.zip", Path("dynamo:///a"):
         with pytest.raises(JobError, match=r"can't keep answers|looks like a URL"):
@@ -170,6 +200,20 @@ def test_full_disk_neither_rejects_the_item_nor_repeats_the_call(monkeypatch):
         with pytest.raises(JobError, match=r"can't be saved: .*No space left"):
             answers.collect(runner="inline")
         assert service.paid() == ["a"]
+
+
+def test_storage_error_rejects_no_item_although_the_caller_replaces_it():
+    Path("answers").touch()
+    ask = Service("answers").ask
+
+    def label(text):
+        try:
+            return ask(text)
+        except Exception as error:
+            raise ValueError(f"no label: {error}") from None
+
+    with pytest.raises(ValueError, match="can't be looked up"):
+        Dataset.from_items(["a"]).map(label, on_error="reject").collect(runner="inline")
 
 
 @pytest.mark.slow
