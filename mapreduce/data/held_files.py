@@ -7,8 +7,10 @@ rows could be lost.
 
 import contextlib
 import errno
+import fcntl
 import io
 import os
+import stat
 import subprocess
 import sys
 import tempfile
@@ -33,6 +35,24 @@ def open_safely(path: str | Path) -> io.BufferedReader:
 def read_safely(path: str | Path) -> bytes:
     with open_safely(path) as file:
         return file.read()
+
+
+def written_files() -> tuple[str, ...]:
+    """Return the `identity` of each file that this process has open only for writing."""
+    identities = set()
+    with contextlib.suppress(OSError):
+        for descriptor in map(int, os.listdir(_DESCRIPTORS)):  # noqa: PTH208
+            with contextlib.suppress(OSError):  # it was closed meanwhile
+                status = os.fstat(descriptor)
+                access = fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_ACCMODE
+                if stat.S_ISREG(status.st_mode) and access == os.O_WRONLY:
+                    identities.add(identity(status))
+    return tuple(sorted(identities))
+
+
+def identity(status: os.stat_result) -> str:
+    """Return a string that distinguishes a file from the other files of this machine."""
+    return f"{status.st_dev}:{status.st_ino}"
 
 
 def _is_held(path: str | Path) -> bool:

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping
 
 from msgspec.structs import replace
 
+from mapreduce.data.held_files import written_files
 from mapreduce.data.locations import with_home
 from mapreduce.engine.plan.specs import Compared, JobSpec
 from mapreduce.engine.processes import inheritance
@@ -54,6 +55,7 @@ def run_with(
                 spec = places.for_local_paths(spec, has_other_machines=True)
                 return allocation.run(rendezvous, spec, code, on_status)
         spec = places.for_local_paths(spec, has_other_machines=runner == "spark")
+        spec = replace(spec, code=replace(spec.code, written_files=written_files()))
         if runner == "inline":
             from mapreduce.runners.local import inline
 

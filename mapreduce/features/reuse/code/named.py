@@ -23,8 +23,8 @@ To find the files that a job mentions, reuse examines:
   Reuse can't tell which files an executable writes, so a script that changes a file that it
   mentions always runs again.
 
-Files that end with `.log` and the answers of remembered functions are ignored, because each run
-changes them. Logs count only if the code selects them with a pattern such as `logs/*.log`.
+The answers of remembered functions are ignored, because each run changes them. So is a `.log` file
+that the program has open for writing. Any other log may be data that a compiled library reads.
 
 A mentioned folder is ignored if it is or contains the job's input, output or code, the current
 folder, the temporary folder or the home folder. In such a folder, the `**` of a glob matches only
@@ -44,7 +44,7 @@ from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from mapreduce.data.held_files import read_safely
+from mapreduce.data.held_files import identity, read_safely
 from mapreduce.data.locations import cache_home
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.features.remembering import FOLDER_SUFFIX
@@ -107,6 +107,7 @@ class Files:
 
     def __init__(self, spec: JobSpec) -> None:
         self._sent = {file.path for file in spec.files}
+        self._written = spec.code.written_files
         own = (spec.output, *(source.path for source in spec.inputs))
         self._busy = [str(Path.cwd()), tempfile.gettempdir(), str(cache_home())]
         self._busy.append(os.path.expanduser("~"))  # noqa: PTH111
@@ -164,7 +165,7 @@ class Files:
     def _files(self, path: str, code: Collection[str]) -> list[str]:
         """Expand a file, folder or glob pattern into a list of data files."""
         if os.path.isfile(path):  # noqa: PTH113 - it raises nothing
-            return [] if path.endswith(_LOG) else files.with_logs(path)
+            return files.with_logs(path)
         if os.path.isdir(path) and self._is_data(files.absolute(path), code):  # noqa: PTH112
             matches = _below(path)
         elif _PATTERN.fullmatch(path):
@@ -175,9 +176,7 @@ class Files:
             return []
         others = itertools.filterfalse(_is_in_answers, matches)
         paths = list(itertools.islice(others, MAX_FILES + 1))
-        # A pattern such as "logs/*.log" shows that the logs are data.
-        ignored = (".py", ".pyc") if path.endswith(_LOG) else (".py", ".pyc", _LOG)
-        data = (file for file in paths if not file.endswith(ignored))
+        data = (file for file in paths if not file.endswith((".py", ".pyc")))
         return sorted(filter(os.path.isfile, data)) if len(paths) <= MAX_FILES else []
 
     def _is_data(self, folder: str, code: Collection[str]) -> bool:
@@ -187,7 +186,11 @@ class Files:
     def _counts(self, file: str, code: Collection[str]) -> bool:
         path = files.absolute(file)
         is_known = path in code or str(Path(path).resolve()) in self._sent
-        return not is_known and files.is_data(path)
+        return not is_known and files.is_data(path) and not self._is_programs_log(path)
+
+    def _is_programs_log(self, path: str) -> bool:
+        status = files.visible_status(path) if path.endswith(_LOG) else None
+        return status is not None and identity(status) in self._written
 
 
 def _below(folder: str) -> Iterator[str]:

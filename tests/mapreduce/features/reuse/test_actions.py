@@ -32,18 +32,25 @@ def use(function, path, item):
 
 
 @pytest.mark.parametrize(
-    ("function", "stem", "suffix", "counts"),
+    ("function", "stem", "suffix", "is_written", "counts"),
     [
-        (str, "run", ".log", False),
-        (str, "", "", False),
-        (str, "*", ".log", True),
-        (Path.read_text, "run", ".log", True),
+        (str, "run", ".log", True, False),
+        (str, "", "", True, False),
+        (Path.read_text, "run", ".log", True, True),
+        (str, "run", ".log", False, True),  # a library such as DuckDB may read it unnoticed
+        (str, "", "", False, True),
     ],
 )
-def test_log_counts_only_if_it_is_opened_or_selected(function, stem, suffix, counts, capsys):
+def test_log_counts_unless_the_program_writes_it_and_tasks_only_mention_it(
+    function, stem, suffix, is_written, counts, capsys
+):
     """The names are in two parts, because reuse examines this module's strings too."""
     Path("logs").mkdir()
+    mentioning = Dataset.range(1).map(partial(use, function, f"logs/{stem}{suffix}"))
     for text in "started", "started again":
-        Path("logs/run.log").write_text(text)
-        Dataset.range(1).map(partial(use, function, f"logs/{stem}{suffix}")).collect(**REUSING)
+        with Path("logs/run.log").open("a") as log:
+            print(text, file=log, flush=True)
+            if not is_written:
+                log.close()
+            mentioning.collect(**REUSING)
     assert ("logs/run.log changed" in capsys.readouterr().err) is counts
