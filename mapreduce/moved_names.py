@@ -12,7 +12,7 @@ from typing import Any
 _PACKAGE = "mapreduce."
 
 _DATASET_FOLDERS = {
-    "base": "arguments batch_formats category_orders draws fields operations records remembered",
+    "base": "arguments batch_formats category_orders draws fields operations records",
     "verbs": "awaited batches chance conditions field_types groups instances rows writers",
     "shuffles": "aggregation directions joins key_kinds positions spread table_joins",
     "plan": "chains compiler explanation layout nodes row_joins sizes sources time_forms",
@@ -42,6 +42,8 @@ MOVED = {
     "data.reservoir": "engine.shuffle.reservoir",
     "data.sampling": "engine.shuffle.sampling",
     "data.shuffle": "engine.shuffle",
+    "dataset.base.remembered": "dataset.base.column_hints",
+    "dataset.remembered": "dataset.base.column_hints",
     "diagnostics": "features.diagnostics",
     "environments": "features.environments",
     "jobs": "engine.plan",

@@ -3,7 +3,7 @@
 from mapreduce.api import Context
 from mapreduce.columns.known_types import ColumnTypes, KnownTypes
 from mapreduce.data.formats.wanted import ONLY_NAMES, Wanted
-from mapreduce.dataset.base import remembered
+from mapreduce.dataset.base import column_hints
 from mapreduce.dataset.base.operations import (
     MakesKeys,
     Operation,
@@ -35,7 +35,7 @@ def types_around(
                 for name, warning in time_strings_in(types).items()
                 if operation.compares.includes(name) and warning not in context._engine.warnings
             ]
-        if assumed := remembered.assumed_after(types, operation.columns_after):
+        if assumed := column_hints.assumed_after(types, operation.columns_after):
             # This hint is not returned, because `types_after` drops the hints of new columns.
             after.add(ColumnTypes([assumed]))
         return types.map_rows(operation.columns_after)

@@ -15,7 +15,7 @@ from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats.tabular import Row, as_row
 from mapreduce.data.formats.wanted import ONLY_NAMES, Wanted
-from mapreduce.dataset.base import remembered
+from mapreduce.dataset.base import column_hints
 from mapreduce.dataset.base.fields import function_of, key_in
 from mapreduce.dataset.base.operations import (
     Items,
@@ -143,7 +143,7 @@ class _FieldNames(Operation):
         return {name: "bool" if kind == UNREAD else kind for name, kind in columns.items()}
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
-        return remembered.only(types, ())
+        return column_hints.only(types, ())
 
     def apply(self, items: Items, context: Context) -> Items:
         nulls: Row = {}

@@ -10,7 +10,7 @@ from mapreduce.data import databases
 from mapreduce.data.databases import querying
 from mapreduce.data.databases.loading import Destination
 from mapreduce.data.formats import tabular
-from mapreduce.dataset.base.remembered import Remember
+from mapreduce.dataset.base.column_hints import Remember
 from mapreduce.dataset.plan.nodes import Node, Source
 from mapreduce.dataset.running import actions, computing
 from mapreduce.dataset.verbs.field_types import COLUMN_TYPES

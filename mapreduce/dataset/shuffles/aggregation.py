@@ -31,7 +31,7 @@ from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.wanted import ALL, ONLY_NAMES, Wanted
 from mapreduce.data.row_loops import classes_of, split_fields
-from mapreduce.dataset.base import remembered
+from mapreduce.dataset.base import column_hints
 from mapreduce.dataset.base.arguments import check_choice
 from mapreduce.dataset.base.fields import (
     Field,
@@ -417,9 +417,9 @@ class FinalRows(Operation):
         return columns
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
-        types = types if self.inherited is None else remembered.only(types, self.inherited)
+        types = types if self.inherited is None else column_hints.only(types, self.inherited)
         chosen = (name for name, fold in self.folds if fold in ("min", "max"))
-        return remembered.after_sums(types, (*self.key_names, *chosen))
+        return column_hints.after_sums(types, (*self.key_names, *chosen))
 
     @property
     def on_tables(self) -> OnTables:

@@ -16,7 +16,7 @@ from mapreduce.columns.known_types import KnownTypes
 from mapreduce.data import batching, columnar
 from mapreduce.data.columnar.stream import Part, TableStream
 from mapreduce.data.formats import tabular
-from mapreduce.dataset.base import remembered
+from mapreduce.dataset.base import column_hints
 from mapreduce.dataset.base.batch_formats import CONVERSIONS, empty_times, group_frames, row_tables
 from mapreduce.dataset.base.fields import Field, key_in
 from mapreduce.dataset.base.operations import Aliasing, Call, Items, OnTables, TypesAround, fail
@@ -54,7 +54,7 @@ class MapWholeGroups(Call, ReturnsTables):
         return OnTables.GAINS.only_if(self.batch_format != "list")
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
-        return remembered.beside_tables(types)
+        return column_hints.beside_tables(types)
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         def of_rows(groups: Items) -> Items:

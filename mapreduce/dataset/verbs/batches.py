@@ -14,7 +14,7 @@ from mapreduce.data.columnar.stream import Part, TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats import by_ending, tabular
 from mapreduce.data.formats.wanted import ALL
-from mapreduce.dataset.base import remembered
+from mapreduce.dataset.base import column_hints
 from mapreduce.dataset.base.batch_formats import CONVERSIONS, assumed_types, empty_times, row_tables
 from mapreduce.dataset.base.function_results import ConvertsResults
 from mapreduce.dataset.base.operations import (
@@ -145,7 +145,7 @@ class MapLists(Call, InBatches, ReturnsTables, Retryable):
     method = "map_batches"
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
-        return remembered.beside_tables(types)
+        return column_hints.beside_tables(types)
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         """Call the function on each batch. Results keep the input's type hints, except tables."""
@@ -241,7 +241,7 @@ class MapTables(Call, ReturnsTables, Retryable):
         return False  # a table can't be changed, and the other formats are copies
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
-        return remembered.beside_tables(types)
+        return column_hints.beside_tables(types)
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         batches = (

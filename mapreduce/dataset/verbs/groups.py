@@ -17,7 +17,7 @@ from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.once import Once
-from mapreduce.dataset.base import remembered
+from mapreduce.dataset.base import column_hints
 from mapreduce.dataset.base.function_results import ConvertsResults
 from mapreduce.dataset.base.operations import (
     Call,
@@ -60,7 +60,7 @@ class Aggregate(Operation):
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
         if self.name in ("sum", "count", "mean"):
-            types = remembered.after_sums(types, ("key", *self.key_fields))
+            types = column_hints.after_sums(types, ("key", *self.key_fields))
         return types
 
     @property

@@ -10,7 +10,7 @@ from mapreduce.columns.known_types import KnownTypes
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import ItemTable, Same
 from mapreduce.data.formats.wanted import Wanted
-from mapreduce.dataset.base import remembered
+from mapreduce.dataset.base import column_hints
 from mapreduce.dataset.base.fields import Field, key_in, names_in, type_of, used_by
 from mapreduce.dataset.base.operations import (
     Function,
@@ -111,7 +111,7 @@ class CountBy(KeyBy):
         return {"key": type_of(self.key, columns), "value": "int64"}
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
-        return remembered.only(types, names) if (names := names_in(self.key)) else types
+        return column_hints.only(types, names) if (names := names_in(self.key)) else types
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         if self.key is None:

@@ -15,7 +15,7 @@ from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import Row, as_row
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.data.row_loops import classes_of, has_plain_values
-from mapreduce.dataset.base import remembered
+from mapreduce.dataset.base import column_hints
 from mapreduce.dataset.base.fields import key_columns, near_miss, nested_advice
 from mapreduce.dataset.base.operations import (
     Items,
@@ -79,7 +79,7 @@ class Select(Operation):
         return {name: columns.get(name, NO_TYPE) for name in self.names}
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
-        return remembered.only(types, self.names)
+        return column_hints.only(types, self.names)
 
     def apply(self, items: Items, context: Context) -> Items:
         names = self.names
@@ -165,7 +165,7 @@ class Drop(Operation):
         return {name: kind for name, kind in columns.items() if name not in self.names}
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
-        return remembered.without(types, self.names)
+        return column_hints.without(types, self.names)
 
     def apply(self, items: Items, context: Context) -> Items:
         for item in items:
@@ -204,7 +204,7 @@ class Rename(Operation):
         return {self.names.get(name, name): kind for name, kind in columns.items()}
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
-        return remembered.renamed(types, self.names)
+        return column_hints.renamed(types, self.names)
 
     def apply(self, items: Items, context: Context) -> Items:
         old = self.names.keys()
