@@ -20,8 +20,9 @@ from dynamo.system import lookup
 from dynamo.system.threads import ThreadPool
 from mapreduce.data.locations import TEMPORARY
 from mapreduce.data.outputs.file_list import folders_around, is_reserved
+from mapreduce.data.outputs.parallel_changes import MOVES_AT_ONCE
 from mapreduce.data.outputs.parts import Part
-from mapreduce.data.outputs.tree import MOVES_AT_ONCE, TreeOutput, partitions_around
+from mapreduce.data.outputs.tree import TreeOutput, partitions_around
 from mapreduce.errors import JobError
 
 _BLOCK_BYTES = 1 << 20

@@ -23,24 +23,20 @@ import re
 import uuid
 from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, BinaryIO, TypeVar
+from typing import Any, BinaryIO
 
 import mapreduce.data.outputs.appends as appends
 import mapreduce.data.outputs.claims as claims
-from dynamo.system.threads import ThreadPool
 from mapreduce.data.locations import PUBLISHING, SUCCESS, TEMPORARY
 from mapreduce.data.outputs.contract import Output, as_json
 from mapreduce.data.outputs.file_list import FILES, folders_around, is_valid
 from mapreduce.data.outputs.ownership import decode_merged, encode_merged
+from mapreduce.data.outputs.parallel_changes import in_parallel
 from mapreduce.data.outputs.parts import Choice, Part, is_main, is_part, made_by_commit, tag_for
 from mapreduce.errors import JobError, OutputExists
 
 log = logging.getLogger("mapreduce.outputs")
 
-T = TypeVar("T")
-
-MOVES_AT_ONCE = 16
-"""The number of parallel moves. At a URL each takes several requests."""
 _NAMES = "_names"
 _COMPLETE = "_complete"
 _UNFINISHED_FILE = re.compile(r".+-[0-9a-f]{8}|[0-9a-f]{32}")
@@ -161,7 +157,7 @@ class TreeOutput(Output):
             if self.file_list:
                 self._write(FILES, [self.file_list])
                 self._sync_if_replacing([""])
-            _in_parallel(self._publish, to_move)
+            in_parallel(self._publish, to_move)
             if merged:
                 self._merge(to_merge, merged)
             self._sync_if_replacing({""}.union(*(folders_around(part.name) for part in to_move)))
@@ -311,7 +307,7 @@ class TreeOutput(Output):
             if merged:
                 self.check_leader()
                 self.remove(merged)
-        _in_parallel(self._try_to_hide, parts)
+        in_parallel(self._try_to_hide, parts)
         with contextlib.suppress(Exception):
             if self.file_list and not any(self.exists(part.name) for part in parts):
                 self.unmark(FILES)
@@ -379,13 +375,7 @@ def _for_each_file(change: Callable[[str], None], names: Iterable[str]) -> None:
         if marker:
             change(marker)
         else:
-            _in_parallel(change, group)
-
-
-def _in_parallel(function: Callable[[T], None], items: Iterable[T]) -> None:
-    """Call `function` for each item. No call is still running when an error is raised."""
-    with ThreadPool(MOVES_AT_ONCE, "commit") as threads:
-        list(threads.map(function, items))
+            in_parallel(change, group)
 
 
 def _backup(run: str) -> str:

@@ -1,6 +1,9 @@
 """An interrupted replacement leaves either the old output or the new output, and nothing else."""
 
+import signal
+import sys
 import threading
+import traceback
 from itertools import count
 
 import pytest
@@ -21,7 +24,7 @@ from tests.mapreduce.data.outputs.places import (
     served_place,
 )
 from tests.support import lengths
-from tests.support.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S, wait_until
 
 OLD = {"part-00000": b"o" * 2 * SMALL_BYTES, "part-00002": b"old", "bad-m-00000": b"x"}
 NEW = {"part-00000": b"n" * 2 * SMALL_BYTES, "part-00001": b"new"}
@@ -187,4 +190,55 @@ def test_old_parts_move_in_parallel_while_the_output_has_no_success_file(tmp_pat
     place.output.back_up("run")
     assert place.visible() == {}
     place.output.recover("run")
+    assert complete(place) == OLD
+
+
+def test_second_ctrl_c_waits_for_the_moves_before_the_old_output_is_restored(
+    tmp_path, monkeypatch, caplog
+):
+    place = place_of("folder", tmp_path)
+    prepared(place)
+    main = threading.main_thread().ident
+    pressed = threading.Event()
+    restored = threading.Event()
+    moved = threading.Event()
+    move = place.output.move
+
+    def interrupt_once(*_):
+        if pressed.is_set():
+            pressed.clear()
+            raise KeyboardInterrupt
+
+    def press_ctrl_c_during(*functions):
+        def is_waiting():
+            names = [call.name for call in traceback.extract_stack(sys._current_frames()[main])]
+            return set(functions) & set(names) and names[-1] in ("wait", "_wait_for_tstate_lock")
+
+        wait_until(is_waiting, f"the main thread to wait in {functions}")
+        pressed.set()
+        # A thread misses a signal that arrives just before it blocks, so the signal is repeated.
+        wait_until(
+            lambda: not pressed.is_set() or signal.pthread_kill(main, signal.SIGINT), "the handler"
+        )
+
+    def slow_move(name, to):
+        if name != "part-00000":
+            move(name, to)
+            return
+        press_ctrl_c_during("result")
+        press_ctrl_c_during("stop", "shutdown")
+        wait_until(lambda: restored.is_set() or "being moved" in caplog.text, "the second Ctrl-C")
+        move(name, to)
+        moved.set()
+
+    monkeypatch.setattr(place.output, "move", slow_move)
+    previous_handler = signal.signal(signal.SIGINT, interrupt_once)
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            place.output.back_up("run")
+        place.output.recover("run")
+    finally:
+        restored.set()
+        signal.signal(signal.SIGINT, previous_handler)
+    assert moved.wait(DEADLINE_S)
     assert complete(place) == OLD
