@@ -27,6 +27,8 @@ _SETTLE_S = 10.0
 """How long to wait for attempts that Spark has killed."""
 _OVER_LIMIT = re.compile(r"spark\.driver\.maxResultSize|java\.lang\.OutOfMemoryError")
 """Matches Spark's errors for results that exceed its limit, or Java's memory."""
+_PYTHON_TRACEBACK = re.compile(r"Traceback \(most recent call last\):(\n(?!\tat ).*)*")
+"""Matches the traceback of a Python worker, up to the Java frames that follow it."""
 
 
 class SparkJob(Generic[T]):
@@ -135,5 +137,7 @@ def explained(error: BaseException) -> str:
             f"Spark's Python has no module {missing[1]}: install dynamo-mapreduce on all machines, "
             "and set PYSPARK_PYTHON to the Python that has it before Spark starts"
         )
+    if traceback := _PYTHON_TRACEBACK.search(text):
+        return traceback[0].rstrip()
     reasons = re.findall(r"(?:SparkException|Exception): (.*)", text)
     return reasons[0] if reasons else text

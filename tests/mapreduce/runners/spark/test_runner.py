@@ -16,7 +16,7 @@ from mapreduce.engine.plan.specs import JobSpec, MapTask, StepSpec
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.errors import JobError
 from mapreduce.runners.spark import context as spark_context
-from mapreduce.runners.spark import local_folders, masters
+from mapreduce.runners.spark import jobs, local_folders, masters
 from tests.mapreduce import s3
 from tests.support import spark
 from tests.support.waiting import DEADLINE_S, wait_until
@@ -114,6 +114,20 @@ def test_executor_reports_a_missing_local_input_file(tmp_path: Path) -> None:
     )
     with pytest.raises(local_folders.Refused, match=r"/there is missing on .*use URLs"):
         local_folders.check_inputs(task)
+
+
+def test_error_of_a_python_worker_outside_a_task_keeps_its_cause() -> None:
+    traceback = (
+        "Traceback (most recent call last):\n"
+        '  File "pyspark/worker_util.py", line 93, in check_python_version\n'
+        "PySparkRuntimeError: [PYTHON_VERSION_MISMATCH] Python in worker has different version"
+    )
+    from_java = (
+        "An error occurred while calling z:org.apache.spark.api.python.PythonRDD.collectAndServe.\n"
+        f": org.apache.spark.api.python.PythonException: {traceback}\n\n"
+        "\tat org.apache.spark.InterruptibleIterator.hasNext(InterruptibleIterator.scala:37)\n"
+    )
+    assert jobs.explained(Exception(from_java)) == traceback
 
 
 def test_error_names_an_unreachable_master(monkeypatch: pytest.MonkeyPatch) -> None:
