@@ -15,6 +15,7 @@ from dynamo.cli.views import show
 from dynamo.errors import DynamoError
 from mapreduce.data import codecs, formats
 from mapreduce.data.formats.by_ending import format_of
+from mapreduce.data.formats.parquet.opening import first_row_group_bytes
 from mapreduce.data.formats.ranges import BlocksReader, whole_file
 from mapreduce.data.formats.text import encodings
 from mapreduce.errors import BadRecord
@@ -187,7 +188,7 @@ def _readable(scalar: str) -> str:
 
 
 def _parquet(name: str, content: bytes) -> Preview:
-    if not content or _first_row_group_bytes(content) > ROW_GROUP_BYTES:
+    if not content or _unpacked_bytes(content) > ROW_GROUP_BYTES:
         return Preview(note="This Parquet file is too large for a preview.")
     columns: list[str] = []
     rows: list[list[str]] = []
@@ -216,12 +217,10 @@ def _parquet(name: str, content: bytes) -> Preview:
     return Preview(columns, [list(map(_escaped, row)) for row in rows], note=note)
 
 
-def _first_row_group_bytes(content: bytes) -> int:
-    """Return the uncompressed size of the first row group, or 0 if the reader must explain more."""
+def _unpacked_bytes(content: bytes) -> int:
+    """Return the size of the first row group, or 0 for an error that the reader explains better."""
     try:
-        from pyarrow.parquet import read_metadata
-
-        return int(read_metadata(io.BytesIO(content)).row_group(0).total_byte_size)
+        return first_row_group_bytes(content)
     except (ImportError, OSError, ValueError, IndexError):
         return 0
 

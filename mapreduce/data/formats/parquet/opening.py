@@ -80,6 +80,13 @@ def footer_bytes(part: Slice, reader: Reader) -> int:
     return int.from_bytes(ending[:4], "little")
 
 
+def first_row_group_bytes(content: bytes) -> int:
+    """Return the uncompressed size of the first row group of a file in memory."""
+    from pyarrow.parquet import read_metadata
+
+    return int(read_metadata(io.BytesIO(content)).row_group(0).total_byte_size)
+
+
 def local_rows(path: Path, columns: list[str]) -> Iterator[dict[str, Any]]:
     """Yield a local file's rows as dicts. `columns` may name nested fields, as in a.b."""
     from pyarrow.parquet import ParquetFile
