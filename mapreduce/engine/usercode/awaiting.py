@@ -37,7 +37,10 @@ RETRY_BUFFER_BYTES = 32 << 20
 much memory."""
 CALL_BYTES = 2 << 10
 """The estimated memory of a finished call, without its result."""
+GRACE_S = 60.0
+"""How long a block of `finishing` may go on after the other calls were cancelled."""
 
+_current_call: ContextVar["_CallState | None"] = ContextVar("current_call", default=None)
 _announce_retry: ContextVar[Callable[[], None]] = ContextVar("announce_retry")
 
 
@@ -91,8 +94,27 @@ async def wait_to_retry(seconds: float) -> None:
     await asyncio.sleep(seconds)
 
 
+@contextlib.contextmanager
+def finishing() -> Iterator[None]:
+    """Let a block in a call of `mapped` finish if another call fails, because it is paid for."""
+    import asyncio
+
+    state = _current_call.get() or _CallState()
+    state.open_blocks += 1
+    try:
+        yield
+    finally:
+        state.open_blocks -= 1
+    if state.is_stopped and not state.open_blocks:
+        raise asyncio.CancelledError
+
+
 @dataclass(slots=True)
 class _CallState:
+    open_blocks: int = 0
+    """The number of running `finishing` blocks."""
+    is_stopped: bool = False
+    """True if the call is to be cancelled when those blocks have ended."""
     is_retried: bool = False
     size_bytes: int = 0
     """The size of the result. It is measured only if another call is being retried."""
@@ -117,7 +139,7 @@ class _Calls(Generic[Item, T]):
         self._changed = threading.Event()
         """Set when the oldest call ends, or when `_can_start` may have become true."""
         self._slots = asyncio.Semaphore(concurrency)
-        self._tasks: set[asyncio.Task[Any]] = set()
+        self._tasks: dict[asyncio.Task[Any], _CallState] = {}
         self._is_stopped = False
         self._error: BaseException | None = None
 
@@ -175,7 +197,8 @@ class _Calls(Generic[Item, T]):
 
         task = asyncio.current_task()
         assert task is not None
-        self._tasks.add(task)
+        self._tasks[task] = state
+        _current_call.set(state)
         _announce_retry.set(functools.partial(self._on_retry, state))
         result = None
         try:
@@ -183,9 +206,9 @@ class _Calls(Generic[Item, T]):
                 if not self._is_stopped:
                     result = await self._function(item)
         except BaseException as error:  # An uncaught SystemExit would stop the event loop.
-            self._tasks.remove(task)
+            del self._tasks[task]
             self._stop(error)
-        self._tasks.discard(task)
+        self._tasks.pop(task, None)
         self._retrying -= state.is_retried
         self._finished += 1
         if self._retrying:
@@ -204,8 +227,12 @@ class _Calls(Generic[Item, T]):
         if not self._is_stopped:
             self._is_stopped = True
             self._error = error
-            for task in self._tasks:
-                task.cancel()
+            for task, state in self._tasks.items():
+                if state.open_blocks:
+                    state.is_stopped = True
+                    self._loop.call_later(GRACE_S, task.cancel)
+                else:
+                    task.cancel()
 
 
 class LoopThread(threading.Thread):

@@ -13,6 +13,7 @@ from typing import Any, ParamSpec, TypeVar, cast
 from dynamo import passwords
 from mapreduce.engine.plan.call_counters import ANSWERS_FOUND, CALLS_MADE
 from mapreduce.engine.plan.task_errors import TaskError
+from mapreduce.engine.usercode import awaiting
 from mapreduce.errors import JobError, place_of
 from mapreduce.features.remembering import answer_files, places
 
@@ -78,7 +79,9 @@ def remembered(place: str | os.PathLike[str]) -> Callable[[Callable[P, T]], Call
 
 
 def _checked(function: object) -> FunctionType:
-    if not isinstance(function, FunctionType) or function.__code__.co_name == "<lambda>":
+    if inspect.ismethod(function):
+        problem = "is bound to an object: call it in a function that takes only plain data"
+    elif not isinstance(function, FunctionType) or function.__code__.co_name == "<lambda>":
         problem = "has no name of its own: call it in a function that you define with `def`"
     elif inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         problem = "has a yield: return a list instead"
@@ -113,13 +116,14 @@ async def _awaited_answer(
     args, kwargs = copy.deepcopy((args, kwargs))
     content = await asyncio.to_thread(call.look_up)
     if content is None:
-        content = call.encode(await function(*args, **kwargs))
-        saving = asyncio.get_running_loop().run_in_executor(None, call.save, content)
-        try:
-            await asyncio.shield(saving)
-        except asyncio.CancelledError:
-            await saving  # The process may end right after the cancellation, and lose the answer.
-            raise
+        with awaiting.finishing():
+            content = call.encode(await function(*args, **kwargs))
+            saving = asyncio.get_running_loop().run_in_executor(None, call.save, content)
+            try:
+                await asyncio.shield(saving)
+            except asyncio.CancelledError:
+                await saving  # The process may end right afterwards, and lose the answer.
+                raise
     return call.decode(content)
 
 

@@ -163,6 +163,28 @@ def test_answer_is_saved_although_the_call_is_cancelled_meanwhile():
     assert asyncio.run(main()) == (True, 1)
 
 
+def test_calls_in_flight_are_saved_if_another_call_fails_the_task(tmp_path):
+    @remembered("answers")
+    async def ask(own, other, is_refused):
+        Path(own).touch()
+        while not os.access(other, os.F_OK):
+            await asyncio.sleep(0)
+        if is_refused:
+            raise ConnectionError("too many requests")
+        for _ in range(100):  # the failure of the other call reaches the task meanwhile
+            await asyncio.sleep(0)
+        return "paid"
+
+    async def label(call):
+        return await ask(*call)
+
+    first, second = str(tmp_path / "first"), str(tmp_path / "second")
+    calls = Dataset.from_items([(first, second, True), (second, first, False)], per_task=2)
+    with pytest.raises((ConnectionError, JobFailed), match="too many requests"):
+        calls.map(label).collect(runner="inline", max_attempts=1)
+    assert len(answer_files()) == 1
+
+
 @pytest.mark.parametrize("runner", ["inline", pytest.param("local", marks=pytest.mark.slow)])
 @pytest.mark.parametrize("function", ["ask", "ask_async"])
 def test_dataset_pays_only_for_new_items_and_prints_its_counts(runner, function, capsys):
