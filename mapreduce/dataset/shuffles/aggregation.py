@@ -66,6 +66,8 @@ _GROUP_BYTES = 200
 """The memory of a key's list and its entry in a dict."""
 _SIMPLE: frozenset[Any] = CANONICAL | {datetime, Decimal}
 """The types whose values are immutable, and are missing only if they are None."""
+_SMALL = _SIMPLE - {str, bytes}
+"""The types whose values `count` holds. Other values may be large, so it holds True or None."""
 
 TALLY_ROWS = 16
 """How many partial results are merged at a time if they contain a `Tally`, which can be large."""
@@ -147,9 +149,9 @@ class _Column(NamedTuple):
         return self.fold == "count" and self.of is None
 
     def value(self, item: Any) -> Any:
-        """Return a checked copy of an item's value. A value of a `_SIMPLE` type is not changed."""
+        """Return a checked copy of an item's value, or for `count` possibly a stand-in."""
         value = item if self.of is None else self.of(item)
-        if self.fold == "count" and type(value) not in _SIMPLE:
+        if self.fold == "count" and type(value) not in _SMALL:
             is_missing = type(value) not in IMMUTABLE and tabular.is_missing(value)
             return None if is_missing or canonical(value) is None else True
         if self.fold in ("sum", "mean") and isinstance(value, str | bytes | dict | list | tuple):
@@ -325,7 +327,7 @@ class PartialRows(MakesKeys):
         """Yield each item's key, and its values for the columns that need a value.
 
         If all of these are fields, one call extracts them. `_Column.value` then checks only the
-        first value of each `_SIMPLE` type.
+        first value of each `_SIMPLE` type that it returns.
         """
         columns = [col for col in self.columns if not col.counts_items]
         sources = (*self.keys, *(col.of for col in columns))

@@ -4,6 +4,7 @@ import dataclasses
 import math
 import operator
 import random
+import tracemalloc
 from decimal import Decimal
 from typing import NamedTuple
 
@@ -62,6 +63,22 @@ def test_fields_and_functions_give_the_same_aggregates(held_share, convert, monk
         return Dataset.from_items(rows).aggregate("user", **wanted, n="count").collect(**INLINE)
 
     assert results(list(map(convert, ORDERS)), str) == results(ORDERS, operator.itemgetter)
+
+
+@pytest.mark.parametrize("source", ["page", operator.itemgetter("page")])
+@pytest.mark.parametrize("letter", ["a", b"a"])
+def test_count_does_not_hold_the_counted_values(source, letter):
+    def pages(_):
+        return ({"page": letter * 500_000 if n % 2 else None} for n in range(400))
+
+    counted = Dataset.from_items([0]).flat_map(pages).aggregate(None, n=(source, "count"))
+    tracemalloc.start()
+    try:
+        assert counted.collect(**INLINE) == [{"n": 200}]
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak_bytes < 50_000_000  # the pages take twice as much
 
 
 def test_aggregate_copies_the_values_of_a_reused_row():
