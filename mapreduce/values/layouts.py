@@ -51,7 +51,10 @@ def layout_of(kind: Any) -> Layout:
 def is_numpy_scalar(kind: type) -> bool:
     """Return True for numpy's immutable scalar types."""
     numpy = sys.modules.get("numpy")
-    return numpy is not None and issubclass(kind, numpy.generic) and kind is not numpy.void
+    # A `void` or `record` is a view of its array.
+    return (
+        numpy is not None and issubclass(kind, numpy.generic) and not issubclass(kind, numpy.void)
+    )
 
 
 def _has_hidden_state(kind: type) -> bool:

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from fractions import Fraction
-from types import BuiltinFunctionType, FunctionType
+from types import FunctionType
 from typing import Any
 from uuid import UUID
 
@@ -25,9 +25,12 @@ from mapreduce.values import layouts
 
 IMMUTABLE: set[type] = {
     *(type(None), bool, int, float, complex, str, bytes, range, Decimal, Fraction, UUID),
-    *(date, datetime, time, timedelta, timezone, type, FunctionType, BuiltinFunctionType),
+    *(date, datetime, time, timedelta, timezone, type, FunctionType),
 }
-"""Immutable types. Hot loops test `type(value) in IMMUTABLE` to avoid calling `snapshot`."""
+"""Immutable types. Hot loops test `type(value) in IMMUTABLE` to avoid calling `snapshot`.
+
+The type of built-in functions is not included, because bound methods such as `rows.append` have it.
+"""
 are_plain = IMMUTABLE.issuperset
 """Tests whether all given types are immutable, as in `are_plain(map(type, values))`."""
 MAX_DEPTH = 32

@@ -8,7 +8,7 @@ import sys
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from enum import Enum
-from types import CodeType, FunctionType, ModuleType
+from types import BuiltinFunctionType, CodeType, FunctionType, ModuleType
 from typing import Any
 
 from mapreduce.engine.usercode.shipping import lazy_imports
@@ -23,7 +23,7 @@ _CALLED_WITHOUT_NAME = {"__call__", "__enter__", "__getattr__", "setup", "map", 
 """The methods that Python or the engine calls."""
 _LOOKUPS_BY_NAME = "getattr", "globals", "vars"
 _IMPORTS_BY_NAME = {"import_module"}, {"__import__"}, {"sys", "modules"}
-_CODE = ModuleType, type, FunctionType
+_CODE = ModuleType, type, FunctionType, BuiltinFunctionType
 _WITH_CONTENT = (Enum, dict, list, set, frozenset, tuple, str, bytes, int, float)
 """Base classes whose instances hold data outside their attributes, and so are compared whole."""
 

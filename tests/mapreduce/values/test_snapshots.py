@@ -101,6 +101,21 @@ def test_snapshot_copies_arrays_and_instances_of_local_classes(snapshot) -> None
     assert kept[0].numbers.tolist() == [0, 1, 2]
 
 
+def test_copy_of_a_built_in_method_is_bound_to_the_copy_of_its_object(snapshot) -> None:
+    box = Box([])
+    box.add = box.held.append
+    kept = snapshot(box)
+    kept.add(1)
+    assert (box.held, kept.held) == ([], [1])
+
+
+def test_snapshot_copies_a_row_of_a_record_array(snapshot) -> None:
+    rows = np.rec.array([(1, 2)], names="x,y")
+    kept = snapshot(rows[0])
+    rows.x = 9
+    assert kept.x == 1
+
+
 def test_snapshot_returns_an_uncopyable_object_unchanged(snapshot) -> None:
     numbers = iter(range(3))
     generator = (number for number in numbers)
