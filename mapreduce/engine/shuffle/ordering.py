@@ -22,7 +22,14 @@ Rank = Any
 
 
 class RanksKeys:
-    """The base class of a `sort_key` that returns a complete rank, which needs no tie break."""
+    """The base class of a `sort_key` that sorts tuples by the `sort_rank` of each field.
+
+    Its result is a complete rank, which needs no tie break. Tables and the compiled core don't
+    call it, but sort by `reverse` themselves.
+    """
+
+    reverse: tuple[bool, ...]
+    """Whether each field is sorted in descending order."""
 
 
 class Ordering(NamedTuple):
@@ -49,12 +56,10 @@ class Ordering(NamedTuple):
 
     @property
     def directions(self) -> Iterable[bool]:
-        """Whether each column of a table's key is sorted in descending order.
-
-        With tables, `sort_key` can only come from `Dataset.sort`, and its `reverse` attribute
-        lists the directions.
-        """
-        return getattr(self.sort_key, "reverse", itertools.repeat(self.descending))
+        """Whether each column of a table's key is sorted in descending order."""
+        if isinstance(self.sort_key, RanksKeys):
+            return self.sort_key.reverse
+        return itertools.repeat(self.descending)
 
     def sorted(self, keys: Collection[Any]) -> list[Any]:
         """Sort distinct keys. Raises `BadPair` for keys that can't be compared."""

@@ -71,6 +71,13 @@ class ByteGroups(Runs):
         """Return an iterator over the groups, sorted by key."""
         return itertools.chain.from_iterable(self._batches(self._merge()))
 
+    def arrange(self, values: list[Any]) -> list[Any]:
+        """Do the same as `Ordering.arrange`, but faster for tuples."""
+        ordering = self._options.ordering
+        if ordering.sort_values is True and type(values[0]) is tuple:
+            return _core.sorted_by_rank(values) or ordering.arrange(values)
+        return ordering.arrange(values)
+
     def pairs(self, counters: Counter[str]) -> Iterator[list[Pair]]:
         """Yield all pairs in sorted batches, and count the keys in `reduce_input_groups`."""
         merge = self._merge()

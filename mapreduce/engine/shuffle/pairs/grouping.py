@@ -98,10 +98,11 @@ class SortedGroups(Iterator[Group]):
         ordering = self._options.ordering
         progress = self._options.progress
         sorts = bool(ordering.sort_values)
+        arrange = ordering.arrange if isinstance(held, ObjectGroups) else held.arrange
         for key, values in held.groups():
             if isinstance(values, list):
                 if sorts:
-                    values = ordering.arrange(values)
+                    values = arrange(values)
                 # This inlines `progress.unread_part`, to avoid a call for each key.
                 progress.reduced += (size := len(values))
                 if size > progress.largest_size:

@@ -142,5 +142,8 @@ class Merge:
 def combined(combine: Combine, key: Any, values: Iterable[Any]) -> list[Any]:
     """Do the same as `mapreduce.engine.shuffle.combining.combined`."""
 
+def sorted_by_rank(values: list[Any]) -> list[Any] | None:
+    """Return `sorted(values, key=portable_hash.order)`, or None if a value has no rank."""
+
 def decoded(data: bytes, count: int) -> list[Any]: ...
 def rank_of(key: Any) -> bytes | None: ...

@@ -29,7 +29,7 @@ from pickle import dumps, loads
 
 from mapreduce.data.once import Once
 from mapreduce.engine.shuffle.ordering import PLAIN as PLAIN_ORDER
-from mapreduce.engine.shuffle.ordering import call_for
+from mapreduce.engine.shuffle.ordering import RanksKeys, call_for
 from mapreduce.engine.shuffle.blocks import CorruptBlock, unpicklable
 from mapreduce.engine.shuffle.codes import DATE_HEAD, DATETIME_HEAD, NAIVE_TAIL, UTC_TAIL
 from mapreduce.engine.shuffle.codes import code_of, copies, singleton_of

@@ -250,3 +250,17 @@ def rank_of(key):
     """Return the rank of a key, or None if it has none."""
     out = Bytes()
     return out.copy() if add_rank(out, key, {}) else None
+
+
+def sorted_by_rank(list values not None):
+    cdef Bytes out = Bytes()
+    cdef dict classes = {}
+    cdef list ranks = []
+    for value in values:
+        out.size = 0
+        if not add_rank(out, value, classes):
+            return None
+        ranks.append(out.copy())
+    places = list(range(len(ranks)))
+    places.sort(key=ranks.__getitem__)
+    return [values[place] for place in places]

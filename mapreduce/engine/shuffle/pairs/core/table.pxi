@@ -19,6 +19,8 @@ cdef class KeyTable:
     cdef size_t count, mask, partitions
     cdef object sort_key, group_key
     cdef object example  # the first result of `sort_key`, whose types later results must match
+    cdef tuple directions  # `sort_key.reverse` if `sort_key` is a `RanksKeys`, or else None
+    cdef list field_examples  # with `directions`, each field's first value that is not None
     cdef dict classes  # see `add_rank`; spilled runs are merged later, so `clear` keeps them
     cdef bint descending
 
@@ -32,6 +34,9 @@ cdef class KeyTable:
         self.descending = ordering.descending
         self.partitions = partitions
         self.example = NOTHING
+        if isinstance(self.sort_key, RanksKeys):
+            self.directions = tuple(self.sort_key.reverse)
+            self.field_examples = [None] * len(self.directions)
         self.classes = {}
         self.clear()
 
@@ -119,6 +124,8 @@ cdef class KeyTable:
 
         Return False if the result has no rank, or if its types don't match those of `example`.
         """
+        if self.directions is not None:
+            return self.add_field_ranks(key)
         chosen = call_for(self.sort_key, key)
         if not add_rank(self.order, chosen, self.classes):
             return False
@@ -128,6 +135,27 @@ cdef class KeyTable:
         add_written(self.scratch, key)
         add_escaped(self.order, type(key) is str, self.scratch.span())
         return are_alike(chosen, self.example)
+
+    cdef bint add_field_ranks(self, key) except -1:
+        """Append the rank of each field of a key to `order`, inverted if the field is descending.
+
+        Return False if Python may refuse to compare the key, so that Python reports the error.
+        """
+        cdef size_t start
+        if not is_tuple(key) or len(<tuple>key) != len(self.directions):
+            return False
+        for at in range(len(self.directions)):
+            field = (<tuple>key)[at]
+            if self.field_examples[at] is None:
+                self.field_examples[at] = field
+            if field is not None and not are_alike(field, self.field_examples[at]):
+                return False
+            start = self.order.size
+            if not add_rank(self.order, field, self.classes):
+                return False
+            if self.directions[at]:
+                invert(self.order, start)
+        return True
 
     cdef int resize(self, size_t size) except -1:
         cdef Bytes memory = Bytes()

@@ -22,10 +22,11 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from hypothesis import example, given
+from hypothesis import example, given, reject
 from hypothesis import strategies as st
 
 from mapreduce.api import Count, Sum
+from mapreduce.dataset.shuffles import directions
 from mapreduce.engine import shuffle
 from mapreduce.engine.shuffle import codes, spill_files
 from mapreduce.engine.shuffle.blocks import Packed, unpacked
@@ -42,12 +43,16 @@ from mapreduce.values.canonical import canonical
 from mapreduce.values.portable_hash import order, partition_of
 from tests.mapreduce.engine.shuffle.paths import compiled_core, using_shuffle
 from tests.mapreduce.engine.shuffle.strategies import (
+    BYTES,
     CLOCKS,
+    DATETIMES,
     EDGES,
     LARGE,
+    NUMBERS,
     OTHERS,
     RANKED,
     ROME,
+    TEXTS,
     TIMES,
     VALUES,
     ZONES,
@@ -256,6 +261,54 @@ def test_compiled_core_produces_the_same_total_order_as_python(maps, split_point
     ordering = Ordering(descending=descending)
     options = {"ordering": ordering, "partition": RangePartitioner([split_point], ordering)}
     assert shuffled(["bytes"], maps, **options) == shuffled(["objects"], maps, **options)
+
+
+def by_fields(*reverse):
+    return Ordering(**directions.options_for(None, reverse))
+
+
+FIELD_KINDS = [NUMBERS, TEXTS, BYTES, st.dates(), DATETIMES, st.tuples(TEXTS, NUMBERS), KEYS]
+
+
+@given(PATHS, st.permutations([False, True, True]), st.tuples(MEMORY, MEMORY), st.data())
+def test_compiled_core_sorts_fields_in_mixed_directions_like_python(paths, reverse, memory, data):
+    kinds = [st.none() | data.draw(st.sampled_from(FIELD_KINDS)) for _ in reverse]
+    fields = [data.draw(st.lists(kind, min_size=1, max_size=3)) for kind in kinds]
+    maps = data.draw(maps_of(st.tuples(*map(st.sampled_from, fields)), st.integers()))
+    options = {"ordering": by_fields(*reverse), "partition": lambda *_: 0, "memory": memory}
+    try:
+        expected, _ = shuffled(["objects"], maps, **options)
+    except BadPair:
+        reject()
+    assert shuffled(paths, maps, **options)[0] == expected
+
+
+@pytest.mark.parametrize(
+    "fields", [(None, 1, "a"), (date.min, datetime.max), ((1,), ("a",)), (Record(1), Record(2))]
+)
+def test_compiled_core_refuses_incomparable_fields_in_mixed_directions(fields):
+    with pytest.raises(BadPair, match="can't be compared"):
+        maps = [[((0, field), 1) for field in fields]]
+        shuffled(["bytes"], maps, ordering=by_fields(False, True), partition=lambda *_: 0)
+
+
+def test_sort_in_mixed_directions_stays_in_the_compiled_core():
+    collector = new_collector("bytes", None, by_fields(True, False))
+    collector.collect([((None, date.min), 1), ((2, None), 1), (Point(0.5, date.max), 1)])
+    assert isinstance(collector._held, _core.Buffer)
+
+
+@given(maps_of(st.integers(0, 3), st.tuples(st.sampled_from([1, 1.0, 2]), KEYS)))
+def test_compiled_core_sorts_values_like_python(maps):
+    ordering = Ordering(sort_values=True)
+
+    def outcome(path):
+        try:
+            return shuffled([path], maps, ordering=ordering)
+        except BadPair as error:
+            return str(error)
+
+    assert outcome("bytes") == outcome("objects")
 
 
 def total(key, values):
