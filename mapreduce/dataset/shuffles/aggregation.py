@@ -84,6 +84,22 @@ class _Fold(NamedTuple):
     partial: Callable[[Sequence[Any]], Any]
     """Combines one or more values, or partial results, into a partial result."""
     final: Callable[[Sequence[Any]], Any]
+    record: Any = None
+    """The named tuple class of partial results that are shuffled as plain tuples, if any.
+
+    The shuffle would pickle each named tuple, which takes longer than the fold.
+    """
+
+    def for_shuffle(self, values: Sequence[Any]) -> Any:
+        """Return the partial result of the values, in the form in which it is shuffled."""
+        partial = self.partial(values)
+        return tuple(partial) if type(partial) is self.record else partial
+
+    def merge(self, partials: Sequence[Any]) -> Any:
+        """Combine results of `partial` and `for_shuffle` into one partial result."""
+        if record := self.record:
+            partials = [record(*part) if type(part) is tuple else part for part in partials]
+        return self.partial(partials)
 
 
 def _unless_plain(
@@ -114,9 +130,12 @@ _FOLDS = {
     "sum": _Fold(
         _unless_plain(aggregates.partial_total, sum, _total_of_floats),
         _unless_plain(aggregates.exact_total, sum, aggregates.exact_total),
+        PartialTotal,
     ),
     "mean": _Fold(
-        _unless_plain(aggregates.partial_mean, _mean_of_numbers, _mean_of_numbers), aggregates.mean
+        _unless_plain(aggregates.partial_mean, _mean_of_numbers, _mean_of_numbers),
+        aggregates.mean,
+        Partial,
     ),
     "min": _Fold(_unless_plain(aggregates.minimum, min, min), aggregates.minimum),
     "max": _Fold(_unless_plain(aggregates.maximum, max, max), aggregates.maximum),
@@ -165,6 +184,12 @@ class _Column(NamedTuple):
                 'in with_columns({"seconds": "epoch(took)"})'
             )
         return value if type(value) in IMMUTABLE else snapshot(value)
+
+    def map_side_fold(self) -> Callable[[Sequence[Any]], Any]:
+        """Return the function that folds a block of the column's values for the shuffle."""
+        if self.fold == "count":
+            return len if self.counts_items else _count_present
+        return _fold(self.fold).for_shuffle
 
     def result_type(self, kind: str) -> str:
         """Return the aggregate's column type, given the type `kind` of its input values.
@@ -307,19 +332,17 @@ class PartialRows(MakesKeys):
         return keys, [(next(iter(names_in(col.of)), None), col.fold) for col in self.columns]
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
-        folds = [
-            _count_present if col.fold == "count" else _fold(col.fold).partial
-            for col in self.columns
-        ]
-        count_places = [at for at, col in enumerate(self.columns) if col.counts_items]
+        folds = [col.map_side_fold() for col in self.columns]
+        # A key's list contains `width` values for each item. `len` can count any column.
+        valued = [col for col in self.columns if not col.counts_items]
+        width = len(valued) or 1
+        places = [0 if col.counts_items else valued.index(col) for col in self.columns]
+        size = BLOCK_ITEMS * width
         keyed = self._keyed(items, context)
         while groups := _grouped(keyed, context._engine.memory_bytes // HELD_SHARE):
-            for key, rows in groups.values():
-                for start in range(0, len(rows), BLOCK_ITEMS):
-                    block = rows[start : start + BLOCK_ITEMS]
-                    columns: list[Any] = list(zip(*block))
-                    for at in count_places:
-                        columns.insert(at, block)
+            for key, values in groups.values():
+                for start in range(0, len(values), size):
+                    columns = [values[start + at : start + size : width] for at in places]
                     yield key, tuple(map(operator.call, folds, columns))
             del groups
 
@@ -362,7 +385,10 @@ class PartialRows(MakesKeys):
 
 
 def _grouped(pairs: Iterator[Pair], limit_bytes: int) -> dict[Any, tuple[Any, list[Any]]]:
-    """Read blocks of pairs up to a memory limit. Map each canonical key to a key and its values."""
+    """Read blocks of pairs up to a memory limit. Map each canonical key to a key and its values.
+
+    A key's tuples of values are concatenated into one list. An empty tuple adds None.
+    """
     groups: dict[Any, tuple[Any, list[Any]]] = {}
     find = groups.get
     held_bytes = 0
@@ -373,7 +399,7 @@ def _grouped(pairs: Iterator[Pair], limit_bytes: int) -> dict[Any, tuple[Any, li
             if (group := find(key)) is None:
                 key = snapshot(key)
                 group = groups.setdefault(canonical(key), (key, []))
-            group[1].append(values)
+            group[1].extend(values or (None,))
         if key is None:
             break
         held_bytes += BLOCK_ITEMS * size_of(values)
@@ -404,12 +430,13 @@ class FinalRows(Operation):
 
     def apply(self, items: Items, context: Context) -> Items:
         folds = [_fold(fold) for _, fold in self.folds]
-        partials = [fold.partial for fold in folds]
-        size = TALLY_ROWS if spread.partial_tally in partials else BLOCK_ITEMS
+        merges = [fold.merge for fold in folds]
+        has_tally = any(fold.partial is spread.partial_tally for fold in folds)
+        size = TALLY_ROWS if has_tally else BLOCK_ITEMS
         for key, rows in items:
             so_far: list[Any] = []
             for block in lists(rows, size):
-                so_far = [_folded(partials, itertools.chain(so_far, block))]
+                so_far = [_folded(merges, itertools.chain(so_far, block))]
             row = dict(zip(self.key_names, key))
             for (name, _), fold, partial in zip(self.folds, folds, so_far[0]):
                 row[name] = fold.final([partial])
