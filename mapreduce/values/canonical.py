@@ -257,7 +257,10 @@ def comparable(item: Any) -> Any:
         return item
     if kind is float:
         return item if item == item else NAN
-    if kind is tuple and ORDERED.issuperset(map(type, item)):
+    if kind is tuple:
+        for part in item:
+            if type(part) not in ORDERED:
+                return tuple(map(comparable, item))
         return item
     for sequence in (tuple, list):
         if isinstance(item, sequence):
