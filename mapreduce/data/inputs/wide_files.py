@@ -12,8 +12,6 @@ from msgspec.structs import replace
 
 from dynamo.store import Store
 from mapreduce.data import formats
-from mapreduce.data.formats.parquet.opening import footer_bytes
-from mapreduce.data.formats.parquet.reading import ReadParquet
 from mapreduce.data.inputs.reader import open_reader
 from mapreduce.data.slices import COMPLETE, InputSpec, Slice, Split
 from mapreduce.errors import BadRecord
@@ -66,6 +64,10 @@ def without_empty_splits(
 
 def _row_group_starts(file: Slice, spec: InputSpec, store: Store) -> list[int] | None:
     """Return where the row groups of a wide Parquet file begin, or None for any other file."""
+    # Imported here, so that a small job of another format starts without the Parquet modules.
+    from mapreduce.data.formats.parquet.opening import footer_bytes
+    from mapreduce.data.formats.parquet.reading import ReadParquet
+
     read_format = formats.reading(spec.format).of_file(file.path)
     if not isinstance(read_format, ReadParquet):
         return None

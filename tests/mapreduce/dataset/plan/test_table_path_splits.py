@@ -7,6 +7,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from mapreduce import Dataset
+from mapreduce.data.formats.parquet import opening
 from mapreduce.data.inputs import wide_files
 from mapreduce.engine.plan import plan_version
 from mapreduce.engine.runs import effects
@@ -93,13 +94,13 @@ def test_wide_file_gets_no_task_without_rows(wide_file, tmp_path):
 
 def test_planning_examines_only_one_of_several_narrow_files(tmp_path, monkeypatch):
     examined = []
-    footer_bytes = wide_files.footer_bytes
+    footer_bytes = opening.footer_bytes
 
     def recorded(file, reader):
         examined.append(file.path)
         return footer_bytes(file, reader)
 
-    monkeypatch.setattr(wide_files, "footer_bytes", recorded)
+    monkeypatch.setattr(opening, "footer_bytes", recorded)
     for number in range(3):
         pq.write_table(pa.table({"id": range(100_000)}), tmp_path / f"{number}.parquet")
     ids = Dataset.read(tmp_path / "*.parquet").to_arrow(runner="inline")
