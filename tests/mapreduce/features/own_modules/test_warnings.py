@@ -112,7 +112,8 @@ def test_reuse_neither_hides_a_warning_nor_repeats_a_stale_warning(
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     reusing = {**IMPORTING, "reuse": True}
     said = [action(f"cfg.LIMIT = {limit}", value, reusing) for limit in (1, 2, 2, 1)]
-    assert ["cfg.LIMIT" in one for one in said] == [False, True, True, False]
+    warning = "don't see the program's value of cfg.LIMIT"
+    assert [warning in one for one in said] == [False, True, True, False]
 
 
 def test_module_variable_checksum_does_not_depend_on_secrets_in_env(action, notebook):
