@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 from operator import contains, itemgetter
 from typing import Any
 
-from mapreduce import extensions
+import mapreduce.extensions as extensions
 from mapreduce.values.snapshots import IMMUTABLE, are_plain, snapshot
 
 _IS_COMPILED = not extensions.why_missing("mapreduce.data._row_loops")

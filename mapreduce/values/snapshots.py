@@ -20,7 +20,7 @@ from types import FunctionType
 from typing import Any
 from uuid import UUID
 
-from mapreduce import extensions
+import mapreduce.extensions as extensions
 from mapreduce.values import layouts
 
 IMMUTABLE: set[type] = {

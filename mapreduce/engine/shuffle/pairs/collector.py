@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import mapreduce.engine.shuffle.pairs.core as core
-from mapreduce import extensions
+import mapreduce.extensions as extensions
 from mapreduce.api import Pair
 from mapreduce.engine.shuffle.columns import Repeated
 from mapreduce.engine.shuffle.combining import Combine, CombineAll, Combiner, Fold, combined

@@ -3,7 +3,7 @@
 _core.pyi describes its interface.
 """
 
-from mapreduce import extensions
+import mapreduce.extensions as extensions
 
 WHY_MISSING = extensions.why_missing(f"{__name__}._core")
 """Why the compiled core is unavailable, or how to fix that. Empty if it is available."""
