@@ -6,6 +6,7 @@ module that the top level calls.
 """
 
 import ast
+import functools
 import linecache
 import os
 import re
@@ -86,7 +87,9 @@ def _closure(
     variables: Collection[str],
     reads: Mapping[str, Collection[Position]],
 ) -> set[str]:
-    trees = {module.__name__: _tree(module, [""]) for module in modules}
+    sources = {module.__name__: _source(module) for module in modules}
+    tree_in = functools.cache(tree_of)
+    module_names = {part for name in sources for part in (name, name.rpartition(".")[2])}
     places: set[str] = set()
     while True:
         by_module = defaultdict(set)
@@ -94,11 +97,18 @@ def _closure(
             module, _, path = place.partition(":")
             by_module[module].add(re.split(r"[.\[]", path)[0])
         exported = set[str]().union(*by_module.values())
+        # Parsing is slow, and only a module that has one of these words can derive anything.
+        words = {*variables, *exported, "import *"}
+        trees = {
+            module: tree_in(source)
+            for module, source in sources.items()
+            if module in reads or any(word in source for word in words)
+        }
         found = {
             f"{module}:{path}"
             for module, tree in trees.items()
             for path in _derived_in(
-                tree, variables, reads.get(module, ()), by_module[module], exported, trees.keys()
+                tree, variables, reads.get(module, ()), by_module[module], exported, module_names
             )
         }
         if found <= places:
@@ -118,14 +128,11 @@ def _derived_in(
     reads: Collection[Position],
     own: Collection[str],
     exported: Collection[str],
-    modules: Iterable[str],
+    module_names: set[str],
 ) -> Iterator[str]:
     """Yield a module's derived paths, given those of its `own` globals, and of all modules."""
-    aliases = {name.rpartition(".")[2] for name in modules}
-    imports = [node for node in ast.walk(tree) if isinstance(node, ast.alias)]
-    aliases |= {
-        node.asname for node in imports if node.asname and node.name in {*modules, *aliases}
-    }
+    imports = (node for node in ast.walk(tree) if isinstance(node, ast.alias))
+    aliases = module_names | {n.asname for n in imports if n.asname and n.name in module_names}
 
     ends = {(line + _ADDED_LINES, column) for line, column in reads}
 
@@ -176,8 +183,12 @@ def _filled(nodes: Iterable[ast.AST]) -> Iterator[str]:
 
 def _tree(module: ModuleType, variables: Iterable[str]) -> ast.Module:
     """Parse a module's file. Return an empty tree if it is invalid or names no such variable."""
-    text = "".join(linecache.getlines(vars(module).get("__file__") or ""))
+    text = _source(module)
     return tree_of(text if any(name in text for name in variables) else "")
+
+
+def _source(module: ModuleType) -> str:
+    return "".join(linecache.getlines(vars(module).get("__file__") or ""))
 
 
 def tree_of(source: str) -> ast.Module:
