@@ -4,11 +4,13 @@ pysyncobj runs a thread of its own. See Ongaro and Ousterhout, "In search of an 
 consensus algorithm".
 """
 
+import _socket
 import contextlib
 import functools
 import math
 import os
 import pickle
+import socket
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
@@ -25,6 +27,9 @@ from dynamo.system.atomic import sync_folder
 from mapreduce.cluster.consensus.raft_transport import RaftTransport, ReadKey
 from mapreduce.cluster.consensus.raftfile import RaftEntry, UnknownFormat, last_two_of
 from mapreduce.cluster.consensus.raftlog import RaftLog
+
+# Importing pysyncobj replaces this function with one that works only on Windows.
+socket.inet_ntop = _socket.inet_ntop
 
 HEARTBEAT_S = 0.1
 TIMEOUT_S = (0.6, 1.2)

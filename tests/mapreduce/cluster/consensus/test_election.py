@@ -224,3 +224,7 @@ def test_master_lists_the_peers_that_it_does_not_hear_from(masters):
     wait_until(lambda: three.alive["m1"].unheard == ["m3"], "that m1 misses m3")
     three.start("m3")
     wait_until(lambda: all(one.unheard == [] for one in three.alive.values()), "all are heard")
+
+
+def test_raft_library_leaves_the_socket_module_usable() -> None:
+    assert socket.inet_ntop(socket.AF_INET, bytes([127, 0, 0, 1])) == "127.0.0.1"
