@@ -244,11 +244,26 @@ def renaming(names: object) -> Rename:
 _DICT = b"\0dict"
 
 
+@dataclass(frozen=True)
+class _AddableRow:
+    """A row for which addition keeps the first row."""
+
+    row: Row
+
+    def __add__(self, later: object) -> "_AddableRow":
+        return self
+
+
 class DistinctKeys(KeepsRows, MakesKeys):
     """Yields (item, 1) for `distinct`, or (hashable form, row) if the item is a dict."""
 
     on_tables = OnTables.FOLDS
     looks_at = ALL
+    may_be_added = True
+    """True in jobs that an earlier release stored, because 0.2 and 0.3 combined with `add`."""
+
+    def __init__(self) -> None:
+        self.may_be_added = False
 
     @property
     def label(self) -> str:
@@ -257,7 +272,7 @@ class DistinctKeys(KeepsRows, MakesKeys):
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         for item in items:
             if type(item) is dict or type(item) in FROZEN_DICTS:
-                yield _frozen(item), item
+                yield _frozen(item), _AddableRow(item) if self.may_be_added else item
             else:
                 yield item, 1
 
@@ -279,6 +294,8 @@ class DistinctItems(FirstValues):
     def apply(self, items: Items, context: Context) -> Items:
         for key, values in items:
             first = next(values)
+            if type(first) is _AddableRow:
+                first = first.row
             yield key if type(first) is int else first
 
 

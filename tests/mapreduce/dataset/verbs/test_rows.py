@@ -1,6 +1,7 @@
 """Operations on named fields match Python lists, `statistics`, numpy and DuckDB."""
 
 import math
+import operator
 import random
 import statistics
 from collections import Counter
@@ -13,6 +14,7 @@ import pyarrow.parquet
 import pytest
 
 from mapreduce import Dataset
+from mapreduce.dataset.verbs.rows import DistinctItems, DistinctKeys
 from mapreduce.errors import JobError
 
 INLINE = {"runner": "inline"}
@@ -114,6 +116,13 @@ def test_unmatched_left_join_rows_have_none_for_every_right_field():
         {**ROWS[0], "x": None, "y": None}
     ]
     assert dataset_of(ROWS).join(dataset_of([]), "left", on="id").collect(**INLINE) == ROWS
+
+
+def test_distinct_of_a_job_that_was_stored_with_the_combiner_add():
+    stored = DistinctKeys.__new__(DistinctKeys)  # as from a pickle without attributes
+    items = Dataset.from_items([{"a": 1}, {"a": 1.0}, "b", "b"], per_task=4)
+    distinct = items._shuffle(stored, DistinctItems(), combiner=operator.add, reducers=1)
+    assert sorted(map(repr, distinct.collect(**INLINE))) == ["'b'", "{'a': 1}"]
 
 
 def test_distinct_keeps_the_first_of_equal_dicts():
