@@ -53,8 +53,8 @@ _APART = {
     *("output_format", "merged", "partition_by"),
 }
 """The fields that need special treatment, and so are not fingerprinted as plain options."""
-_FORMAT = 2
-"""Raise this when tasks record more in their `Reads`, so that older entries are never found.
+_FORMAT = 3
+"""Raise this when `Reads` or the encoding of pieces changes, so that older entries aren't found.
 
 The package's version is not enough, because `reuse_despite_changes` ignores it.
 """
