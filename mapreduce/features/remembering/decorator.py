@@ -47,7 +47,9 @@ def remembered(place: str | os.PathLike[str]) -> Callable[[Callable[P, T]], Call
             answers.
 
     Examples:
-        >>> @remembered("answers/shouting-v1")
+        >>> import tempfile
+        >>> folder = tempfile.TemporaryDirectory()
+        >>> @remembered(f"{folder.name}/shouting-v1")
         ... def shout(text, marks=1):
         ...     print("paying")
         ...     return text.upper() + "!" * marks
@@ -56,6 +58,7 @@ def remembered(place: str | os.PathLike[str]) -> Callable[[Callable[P, T]], Call
         'HELLO!'
         >>> shout("hello", marks=1)
         'HELLO!'
+        >>> folder.cleanup()
     """
     if not isinstance(place, str | os.PathLike):
         raise JobError('remembered needs a folder for the answers: write @remembered("answers")')
