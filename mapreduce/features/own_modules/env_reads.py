@@ -90,6 +90,7 @@ def _closure(
     sources = {module.__name__: _source(module) for module in modules}
     tree_in = functools.cache(tree_of)
     module_names = {part for name in sources for part in (name, name.rpartition(".")[2])}
+    readers = {*reads, *(name for name in sources if any(v in sources[name] for v in variables))}
     places: set[str] = set()
     while True:
         by_module = defaultdict(set)
@@ -97,12 +98,11 @@ def _closure(
             module, _, path = place.partition(":")
             by_module[module].add(re.split(r"[.\[]", path)[0])
         exported = set[str]().union(*by_module.values())
-        # Parsing is slow, and only a module that has one of these words can derive anything.
-        words = {*variables, *exported, "import *"}
-        trees = {
+        exporters = {name.rpartition(".")[2] for name in by_module}
+        trees = {  # parsing is slow, so it is limited to the modules that can derive anything
             module: tree_in(source)
             for module, source in sources.items()
-            if module in reads or any(word in source for word in words)
+            if module in readers or module in by_module or _may_import(source, exporters, exported)
         }
         found = {
             f"{module}:{path}"
@@ -114,6 +114,18 @@ def _closure(
         if found <= places:
             return places
         places |= found
+
+
+def _may_import(source: str, modules: set[str], names: set[str]) -> bool:
+    """Return False if a source can't obtain any of these names from any of these modules."""
+    words = _words_in(source)
+    has_module = not words.isdisjoint(modules) or "from ." in source
+    return has_module and (not words.isdisjoint(names) or "import *" in source)
+
+
+@functools.lru_cache(maxsize=4096)
+def _words_in(source: str) -> frozenset[str]:
+    return frozenset(re.findall(r"\w+", source))
 
 
 def includes(places: Collection[str], place: str) -> bool:
