@@ -1,6 +1,6 @@
 """Finds, for each item, the three items that most often share a cart with it.
 
-    mapreduce submit examples/carts/popular.py scan:cart: -o keys:popular: --replace
+    mapreduce submit examples/carts/popular.py scan-siblings:cart: -o keys:popular: --replace
 
 Input: the carts of service.py, which keeps running. Output: a JSON list under popular:ITEM.
 """
@@ -13,8 +13,9 @@ from mapreduce import Dataset
 
 
 def pairs_of_items(cart):
-    _key, value = cart
-    return itertools.permutations(json.loads(value), 2)
+    _key, siblings = cart
+    items = {item for sibling in siblings for item in json.loads(sibling)}
+    return itertools.permutations(items, 2)
 
 
 def by_item(counted):

@@ -5,6 +5,7 @@
 ~/books                       a local path in the home folder
 keys:PREFIX                   the plain keys of the store that begin with PREFIX
 scan:PREFIX                   the same keys while they change: see `mapreduce.data.inputs.scan`
+scan-siblings:, scan-newest:  scans that accept keys with siblings
 range:COUNT                   numbers: see `mapreduce.data.inputs.numbers`
 items:COUNT:...               a list that is sent with the job: see there, too
 SCHEME://...                  an fsspec URL; also a chained one, SCHEME://...::SCHEME://...
@@ -33,6 +34,9 @@ Archives = tuple[str, ...]
 STDIN = "-"
 KEYS = "keys:"
 SCAN = "scan:"
+SCAN_SIBLINGS = "scan-siblings:"
+SCAN_NEWEST = "scan-newest:"
+SCANS = SCAN, SCAN_SIBLINGS, SCAN_NEWEST
 RANGE = "range:"
 ITEMS = "items:"
 SUCCESS = "_SUCCESS"
@@ -79,8 +83,8 @@ def is_open_file(path: str) -> bool:
 
 
 def is_scan(path: str) -> bool:
-    """Return whether a path has the form scan:PREFIX and matches no local file or folder."""
-    if not path.startswith(SCAN) or is_url(path) or os.path.lexists(path):
+    """Return whether a path has the form of a scan, and matches no local file or folder."""
+    if not path.startswith(SCANS) or is_url(path) or os.path.lexists(path):
         return False
     return not any(glob.iglob(path, recursive=True))  # noqa: PTH207
 
@@ -105,7 +109,7 @@ def source_of(kind: Files, path: str) -> Source:
     if path.startswith((RANGE, ITEMS)):
         return "range"
     # If a local file had this name, the client would have uploaded it under another path.
-    if kind == "store" and path.startswith(SCAN):
+    if kind == "store" and path.startswith(SCANS):
         return "scan"
     if not (path.startswith(KEYS) or is_scan(path)):
         return kind

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Mapping
 
 from mapreduce.data import formats, outputs
 from mapreduce.data.inputs.split_sizes import MAX_SPLIT_BYTES
-from mapreduce.data.locations import KEYS, SCAN, is_url, paths_in_store, source_for
+from mapreduce.data.locations import KEYS, SCANS, is_url, paths_in_store, source_for
 from mapreduce.data.outputs import partitions
 from mapreduce.engine.plan import options, store_keys
 from mapreduce.engine.plan.plan import ExecutionPlan
@@ -161,7 +161,7 @@ def overlapping_key_inputs(spec: JobSpec, *, before_persist: bool = True) -> lis
     if not spec.output.startswith(KEYS):
         return []
     written = spec.output.removeprefix(KEYS)
-    paths = [each.path for each in spec.inputs if each.path.startswith((KEYS, SCAN))]
+    paths = [each.path for each in spec.inputs if each.path.startswith((KEYS, *SCANS))]
     paths += spec.earlier_key_inputs if before_persist else ()
     prefixes = {path: path.partition(":")[2] for path in paths}
     return [

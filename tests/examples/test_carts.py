@@ -64,7 +64,7 @@ def test_cart_service_and_its_job_keep_working_when_a_node_is_killed(tmp_path):
         assert call("GET", "/carts/bo") == items
         assert call("GET", "/bought-with/tea") == []
 
-        new = f"new_job popular {CARTS}/popular.py --input scan:cart: -o keys:popular:"
+        new = f"new_job popular {CARTS}/popular.py --input scan-siblings:cart: -o keys:popular:"
         for command in (new, "run_job popular"):
             done = CliRunner().invoke(main, command, env={"DYNAMO_CONFIG": str(config.path)})
             assert done.exit_code == 0, done.output

@@ -95,7 +95,7 @@ def _only_value(key: str, reading: Reading) -> bytes | None:
         raise InputChanged(
             f"the key {key!r} has {len(reading.values)} values, which were written concurrently: "
             f"`dynamo get --all {key}` shows them; put the right one, and run the job again, or "
-            "use the input scan:PREFIX, which takes the newest"
+            "use the input scan-siblings:PREFIX, which gives all values of each key"
         )
     return reading.value
 

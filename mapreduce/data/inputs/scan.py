@@ -1,7 +1,11 @@
 """The input scan:PREFIX: the keys of a live store, read where they are.
 
-Each partition of the ring is one split, so planning reads no key. A record is a key and its newest
-value. See `dynamo.store.scan` for which keys are returned during concurrent writes.
+Each partition of the ring is one split, so planning reads no key. A record is a key and its value.
+See `dynamo.store.scan` for which keys are returned during concurrent writes.
+
+Only the application knows how to merge siblings, so a key with siblings fails the job.
+The input scan-siblings:PREFIX gives a tuple of values for every key instead, and scan-newest:PREFIX
+gives the newest value.
 
 A dataset scans each prefix once per action. Only `take`, and the sampling that precedes a `sort`,
 may read keys from the store a second time. Two different prefixes are always scanned separately,
@@ -13,14 +17,16 @@ and may read newer values. Without the restart, some reducers would use the old 
 the new ones.
 """
 
+import shlex
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
 
 from dynamo import own_keys
-from dynamo.store import Store, check_key, partition_owners, scan
+from dynamo.store import Scanned, Store, check_key, partition_owners, scan
 from mapreduce.data.formats import Batch, ReadFormat
 from mapreduce.data.inputs.sources import Extent, InputFile
-from mapreduce.data.locations import SCAN
+from mapreduce.data.locations import SCAN_NEWEST, SCAN_SIBLINGS
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import JobError
 
@@ -35,7 +41,7 @@ class ScanSource:
         self._store = store
 
     def find(self, path: str, split_bytes: int) -> Iterable[InputFile]:
-        if prefix := path.removeprefix(SCAN):
+        if prefix := _prefix_of(path):
             check_key(prefix)
         if own_keys.is_own_prefix(prefix):
             raise JobError(
@@ -62,10 +68,34 @@ class ReadScan(ReadFormat):
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
         counters = self._counters
-        for scanned in scan(self._store, part.path.removeprefix(SCAN), part.start):
-            pairs = scanned.pairs
+        for scanned in scan(self._store, _prefix_of(part.path), part.start):
             counters[OWN_KEYS_COUNTER] += scanned.own_keys
-            counters[SIBLINGS_COUNTER] += scanned.with_siblings
-            counters["map_input_bytes"] += sum([len(value) for _, value in pairs])
-            if pairs:
-                yield Batch(pairs)
+            counters[SIBLINGS_COUNTER] += len(scanned.with_siblings)
+            counters["map_input_bytes"] += _value_bytes(scanned)
+            if records := _records(scanned, part.path):
+                yield Batch(records)
+
+
+def _prefix_of(path: str) -> str:
+    return path.partition(":")[2]
+
+
+def _value_bytes(scanned: Scanned) -> int:
+    sibling_bytes = sum(len(value) for _, values in scanned.with_siblings for value in values)
+    return sum([len(value) for _, value in scanned.pairs]) + sibling_bytes
+
+
+def _records(scanned: Scanned, path: str) -> list[tuple[str, Any]]:
+    """Return a batch's records in the form that the input `path` asks for."""
+    if path.startswith(SCAN_SIBLINGS):
+        return [*((key, (value,)) for key, value in scanned.pairs), *scanned.with_siblings]
+    if scanned.with_siblings and not path.startswith(SCAN_NEWEST):
+        key, values = scanned.with_siblings[0]
+        prefix = _prefix_of(path)
+        raise JobError(
+            f"the key {key!r} has {len(values)} values from concurrent writes, but {path} gives "
+            f"only one value for each key. Read {SCAN_SIBLINGS}{prefix} to receive pairs (key, "
+            f"tuple of values) and merge the values, or {SCAN_NEWEST}{prefix} to ignore all but "
+            f"the newest. `dynamo get --all {shlex.quote(key)}` shows the values"
+        )
+    return scanned.pairs + [(key, values[0]) for key, values in scanned.with_siblings]

@@ -18,7 +18,7 @@ from mapreduce.data.formats.delimited.rows import ReadRows
 from mapreduce.data.formats.options import Spelling
 from mapreduce.data.inputs import Files, InputSpec, content_sizes
 from mapreduce.data.inputs.numbers import parsed
-from mapreduce.data.locations import RANGE, SCAN, is_open_file, is_scan, is_uploaded, with_home
+from mapreduce.data.locations import RANGE, SCANS, is_open_file, is_scan, is_uploaded, with_home
 from mapreduce.data.slices import Slice
 from mapreduce.dataset.base.operations import (
     Operation,
@@ -168,7 +168,7 @@ def shared_scans(readers: Mapping[Node, int], job_has_scan: bool) -> set[Origin]
     scans: Counter[Origin] = Counter()
     for node, count in readers.items():
         for origin in node.origins if isinstance(node, Source) else ():
-            is_named = isinstance(origin, str) and origin.startswith(SCAN)
+            is_named = isinstance(origin, str) and origin.startswith(SCANS)
             if is_named or (origin is JOB_INPUTS and job_has_scan):
                 scans[origin] += count
     return {origin for origin, count in scans.items() if count > 1}

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from mapreduce.data.locations import KEYS, SCAN
+from mapreduce.data.locations import KEYS, SCANS
 from mapreduce.dataset.plan.lineage import Lineage
 from mapreduce.dataset.plan.nodes import Node, Source, after_table_functions, in_order, split_salts
 from mapreduce.dataset.running import actions, earlier_actions, taking
@@ -72,4 +72,4 @@ def persisted(last: Node, options: actions.Options) -> Source:
 def _key_inputs(last: Node) -> list[str]:
     origins = (path for node in in_order(last) if isinstance(node, Source) for path in node.origins)
     paths = (str(origin) for origin in origins if isinstance(origin, str | Path))
-    return [path for path in paths if path.startswith((KEYS, SCAN))]
+    return [path for path in paths if path.startswith((KEYS, *SCANS))]

@@ -19,7 +19,7 @@ from mapreduce.api import Pair
 from mapreduce.data.columnar.stream import has_kernels
 from mapreduce.data.formats import Batch
 from mapreduce.data.inputs import Split
-from mapreduce.data.locations import SCAN
+from mapreduce.data.locations import SCANS
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.shuffle import borders, sampling
 from mapreduce.engine.shuffle.partitioning import Partitioning
@@ -219,7 +219,7 @@ def store_split_points(task: AttemptContext) -> None:
     at = store_keys.split_points(task.subjob.run, task.subjob.step)
     # Attempts can sample different keys from a scan of live data, so a late attempt must not
     # replace split points that map tasks already use.
-    has_scan = any(source.path.startswith(SCAN) for source in task.subjob.inputs)
+    has_scan = any(source.path.startswith(SCANS) for source in task.subjob.inputs)
     keeps_first = has_scan and task.environment.files == "store"
     with contextlib.suppress(Conflict):
         task.environment.pieces.put(

@@ -3,7 +3,7 @@
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
-from mapreduce.data.inputs.scan import OWN_KEYS_COUNTER, SIBLINGS_COUNTER
+from mapreduce.data.inputs.scan import OWN_KEYS_COUNTER
 from mapreduce.data.slices import Slice
 from mapreduce.engine.plan.specs import JobSpec, TaskResult
 from mapreduce.engine.runs.run import Run
@@ -52,11 +52,6 @@ def _begins_key(part: Slice) -> bool:
 
 
 def _scan_warnings(run: Run, path: str, counters: Counter[str]) -> Iterator[str]:
-    if count := counters[SIBLINGS_COUNTER]:
-        yield (
-            f"{count:,} of the keys in {path} had siblings, and the job got only the newest value "
-            "of each: let the application merge siblings, and put the result"
-        )
     if count := counters[OWN_KEYS_COUNTER]:
         yield (
             f"{count:,} of the keys in {path} were left out, as they are named like the "

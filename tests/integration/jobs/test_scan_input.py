@@ -14,7 +14,7 @@ from mapreduce.cluster import records
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.engine.plan import store_keys
-from mapreduce.errors import JobError
+from mapreduce.errors import JobError, JobFailed
 from tests.mapreduce.sandboxes import needs_bwrap
 from tests.support.running import running
 from tests.support.waiting import wait_until
@@ -114,13 +114,65 @@ def test_streaming_program_receives_a_scan_as_key_tab_value_lines(cluster):
     assert Dataset.read("/lines").collect(cluster=cluster) == ['user:29\t{"town": 2}']
 
 
-def test_scan_warns_about_siblings_and_prefixes_without_keys(cluster):
-    for value in (b"old", b"new"):
-        for key in ("both:1", "both:2"):
-            cluster.store.put(key, value, context={})
-    result = run(cluster, "scan:both:", "scan:nothing:", "scan:user:*")
-    assert dict(result) == {"both:1": b"new", "both:2": b"new"}
-    assert "2 of the keys in scan:both: had siblings" in warnings(result)
+@pytest.fixture
+def carts(cluster):
+    """Store carts with different siblings, with equal siblings, and without siblings."""
+    for name, value in map(str.split, ["ann tea", "ann milk", "bo jam", "bo jam", "cy cake"]):
+        cluster.store.put(f"both:{name}", value.encode(), context={})
+    carts = {"both:ann": (b"milk", b"tea"), "both:bo": (b"jam",), "both:cy": (b"cake",)}
+    yield carts
+    cluster.store.multi_delete(carts)
+
+
+@pytest.mark.parametrize("on_error", ["fail", "reject"])
+def test_key_with_different_siblings_fails_a_scan(cluster, carts, on_error):
+    values = Dataset.read("scan:both:", on_error=on_error).map(dict, on_error="reject")
+    with pytest.raises(JobFailed, match="'both:ann' has 2 values") as caught:
+        values.count(cluster=cluster)
+    assert "scan-siblings:both:" in str(caught.value) and "scan-newest:both:" in str(caught.value)
+    assert not caught.value.traceback
+
+
+def test_equal_siblings_are_one_value(cluster, carts):
+    assert list(run(cluster, "scan:both:bo")) == [("both:bo", b"jam")]
+
+
+def test_scan_of_siblings_gives_a_tuple_for_every_key(cluster, carts):
+    result = run(cluster, "scan-siblings:both:")
+    assert dict(result) == carts and not warnings(result)
+    assert result.counters["scan_keys_with_siblings"] == 1
+    assert result.counters["map_input_bytes"] == len(b"milkteajamcake")
+
+
+def test_scan_of_newest_values_drops_the_older_siblings(cluster, carts):
+    result = run(cluster, "scan-newest:both:")
+    assert dict(result) == {key: values[0] for key, values in carts.items()}
+    assert not warnings(result)
+
+
+@pytest.mark.parametrize("kind", ["scan-siblings", "scan-newest"])
+def test_all_kinds_of_scan_follow_the_same_rules(cluster, kind):
+    users = Dataset.read(f"{kind}:user:")
+    paths = [one.path for step in users.union(users).to_job().steps for one in step.inputs]
+    assert paths.count(f"{kind}:user:") == 1
+    assert [key for key, _ in users.sort().collect(cluster=cluster)] == sorted(USERS)
+    with pytest.raises(JobError, match="overlaps the output"):
+        users.write("keys:user:", overwrite=True, cluster=cluster)
+    with pytest.raises(JobError, match="run the job on a cluster"):
+        users.count(runner="inline")
+    with pytest.raises(JobError, match="that the cluster keeps"):
+        run(cluster, f"{kind}:/")
+
+
+def test_rewriting_keys_in_place_fails_before_it_destroys_siblings(cluster, carts):
+    changed = Dataset.read("scan:both:").map(lambda pair: (pair[0][5:], pair[1].upper()))
+    with pytest.raises(JobFailed, match="concurrent writes"):
+        changed.write("keys:both:", cluster=cluster)
+    assert {key: cluster.store.get(key).values for key in carts} == carts
+
+
+def test_scan_warns_about_prefixes_without_keys(cluster):
+    result = run(cluster, "scan:nothing:", "scan:user:*")
     assert warnings(result).count("* is not a wildcard") == 1
     assert "scan:nothing: is empty" in warnings(result)
     assert Dataset.read("scan:nothing:").sort().collect(cluster=cluster) == []

@@ -68,9 +68,10 @@ def test_scan_returns_the_latest_values_while_a_replica_is_stale(seed, monkeypat
         values[key] = as_of(new, 5.0).values
     nodes.multi_put({"j": b"before", "l": b"after"})
     batches = list(scan(nodes, "k", chance))
-    assert pairs_in(batches) == sorted((key, live[0]) for key, live in values.items() if live)
-    siblings = sum(len(live) > 1 for live in values.values())
-    assert sum(batch.with_siblings for batch in batches) == siblings
+    singles = [(key, (value,)) for key, value in pairs_in(batches)]
+    siblings = [pair for batch in batches for pair in batch.with_siblings]
+    assert sorted(singles + siblings) == sorted(pair for pair in values.items() if pair[1])
+    assert all(len(live) > 1 for _, live in siblings)
 
 
 def test_scan_of_identical_replicas_needs_one_round_and_no_gets():
