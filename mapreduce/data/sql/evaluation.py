@@ -198,11 +198,14 @@ def _refuse_nanoseconds(
             continue
         if (path, nulls.PRESENCE) not in expression.null_rules:
             name = spelling(path[0], index.of(path[:1]))
+            rounding = (
+                ", or round the column first, as in map_batches(lambda df: df.assign("
+                f'**{{{name!r}: df[{name!r}].dt.round("us")}}), format="pandas")'
+            )
             raise JobError(
                 f"can't compute {expression}: {dotted(path)} has a duration with nanoseconds, "
-                'which SQL would cut off. Use a function and pass times="pandas" to the action, or '
-                f"round the column first, as in map_batches(lambda df: df.assign(**{{{name!r}: "
-                f'df[{name!r}].dt.round("us")}}), format="pandas")'
+                'which SQL would cut off. Use a function and pass times="pandas" to the action'
+                + (rounding if len(path) == 1 else "")
             )
     for paths in expression.differences:
         times = [used[p] for p in paths if p in used and _is_naive_timestamp(used[p].type)]

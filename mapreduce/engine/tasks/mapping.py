@@ -17,7 +17,7 @@ from mapreduce.data.locations import ITEMS
 from mapreduce.engine.plan import plan_version
 from mapreduce.engine.plan.specs import INTERMEDIATE_FORMAT
 from mapreduce.engine.shuffle import sampling
-from mapreduce.engine.tasks import partition_values, pickled_input
+from mapreduce.engine.tasks import partition_values, pickled_input, unordered_times
 from mapreduce.engine.tasks.attempt_context import AttemptContext
 from mapreduce.engine.tasks.progress import ProgressReader
 from mapreduce.engine.usercode import async_mappers, calling, functions
@@ -38,7 +38,15 @@ def map_split(task: AttemptContext) -> Iterator[Pair]:
     records = _read_selected(task, wanted, as_tables=calling.maps_tables(mapper))
     if own is not None and own.csv_refusal:
         records = _without_csv(task, records, own.csv_refusal)
+    if own is None and _receives_objects(task, mapper):
+        records = unordered_times.checked(records)
     return call_mapper(task, mapper, records, task.map_task.split)
+
+
+def _receives_objects(task: AttemptContext, mapper: Any) -> bool:
+    """Return whether a mapper passes records to the user's Python code as Python objects."""
+    is_default = not task.input.mapper and task.step.mapper in (None, Mapper)
+    return not (is_default or isinstance(mapper, ExecutableTask) or calling.maps_tables(mapper))
 
 
 def _without_csv(task: AttemptContext, batches: Iterator[Batch], reason: str) -> Iterator[Batch]:

@@ -552,6 +552,41 @@ def test_time_strings_that_sort_unlike_their_times_reach_no_function(operation, 
         compared.collect(times="pandas", **INLINE)
 
 
+def test_time_strings_that_sort_unlike_their_times_reach_no_mapper(tmp_path):
+    pq.write_table(DURATIONS, path := tmp_path / "took.parquet")
+
+    def longest(input_format):
+        code = {"mapper": lambda row: [(1, row["Took"])], "reducer": max}
+        return dict(Job("longest", input_format=input_format, **code).run(path, **INLINE))[1]
+
+    with pytest.raises(JobError, match=r"column 'Took' as strings.*times=pandas"):
+        longest("parquet")
+    assert longest("parquet:times=pandas") == datetime.timedelta(seconds=10)
+    assert longest("parquet:times=text") == "PT9.000000001S"
+    assert len(Job("copy", input_format="parquet", reducers=0).run(path, **INLINE)) == 2
+
+
+@pytest.mark.parametrize(
+    "kind", [pa.duration("ns"), pa.timestamp("ns"), pa.timestamp("ns", NEW_YORK.key)]
+)
+def test_to_pandas_restores_times_with_nanoseconds(kind, tmp_path):
+    table = pa.table({"at": pa.array([10**10, None, 9 * 10**9 + 1], kind), "n": [1, 2, 3]})
+    pq.write_table(table.slice(0, 1), tmp_path / "0.parquet")  # this file has no nanoseconds
+    pq.write_table(table.slice(1), tmp_path / "1.parquet")
+    for rows in Dataset.read(tmp_path), dataset_of(table):
+        for source in rows, rows.sort("n"), rows.persist(**INLINE):
+            pandas.testing.assert_frame_equal(source.to_pandas(**INLINE), table.to_pandas())
+    strings = Dataset.read(tmp_path, format="parquet:times=text").to_pandas(**INLINE)
+    assert isinstance(strings["at"][0], str)
+
+
+def test_to_pandas_keeps_other_values_in_a_former_time_column():
+    rows = dataset_of(times(1001, 2001))
+    for values in ["late", "early"], [1, "one"]:
+        changed = rows.map(lambda row, values=values: {"at": values[row["at"][25] == "2"]})
+        assert list(changed.to_pandas(**INLINE)["at"]) == values
+
+
 def rounded(rows):
     return rows.map_batches(lambda df: df.assign(Took=df["Took"].dt.round("us")), format="pandas")
 
@@ -582,6 +617,13 @@ def test_sql_refuses_to_cut_off_the_nanoseconds_of_durations(tmp_path):
             source.filter(longer).count(times=form, **INLINE)
         assert source.filter("took is not null and n > 1").count(times=form, **INLINE) == 1
     assert rounded(rows).filter(longer).count(**INLINE) == 1
+
+
+def test_sql_suggests_no_rounding_for_a_nested_duration():
+    nested = dataset_of(pa.table({"trip": DURATIONS.to_struct_array()}))
+    with pytest.raises(JobError, match=r"trip.took has a duration.*to the action") as caught:
+        nested.filter("trip.took > interval 9 seconds").count(**INLINE)
+    assert "round(" not in str(caught.value)
 
 
 def test_sql_refuses_to_round_the_difference_of_times_with_nanoseconds(tmp_path):
