@@ -8,7 +8,7 @@ The input scan-siblings:PREFIX gives a tuple of values for every key instead, an
 gives the newest value.
 
 A dataset scans each prefix once per action. Only `take`, and the sampling that precedes a `sort`,
-may read keys from the store a second time. Two different prefixes are always scanned separately,
+may read keys from the store a second time. The prefixes of two `read` calls are scanned separately,
 even if they overlap.
 
 If a scan's map task is repeated, all reduce tasks of the step restart. A map task may have to run

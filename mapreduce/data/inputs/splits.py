@@ -36,7 +36,7 @@ from mapreduce.data.inputs.split_sizes import (
     max_split_bytes,
     rank_of,
 )
-from mapreduce.data.locations import Files, file_name, source_for
+from mapreduce.data.locations import SCANS, Files, file_name, source_for
 from mapreduce.data.outputs.parts import portion_id
 from mapreduce.data.slices import NUMBERED, InputSpec, Slice, Source, Split
 from mapreduce.errors import InputMissing, JobError
@@ -271,6 +271,8 @@ def _choose_files(
     names: Counter[str] = Counter()
     for index, (spec, files) in enumerate(zip(inputs, listings)):
         source = source_for(kind, spec)
+        if source == "scan" and any(_includes(other, spec) for other in inputs):
+            continue
         input_format = formats.reading("text" if source == "scan" else spec.format)
         offset = 0
         mix = MixCheck(spec)
@@ -307,6 +309,12 @@ def _choose_files(
                 in_partitions[index].extend(partitioned(spec, [file]))
             yield _Found(file, name, source, index, splittable, is_divided, number, offset)
             offset += file.size_bytes
+
+
+def _includes(other: InputSpec, scan: InputSpec) -> bool:
+    """Return whether `other` scans a shorter prefix than `scan`, for the same mapper."""
+    is_shorter = scan.path.startswith(other.path) and scan.path != other.path
+    return is_shorter and other.path.startswith(SCANS) and other.mapper == scan.mapper
 
 
 def _cut_file(

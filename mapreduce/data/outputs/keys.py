@@ -126,4 +126,10 @@ def _key(key: Any) -> str:
 def _value(value: Any) -> bytes:
     if isinstance(value, bytes | bytearray):
         return bytes(value)
+    if isinstance(value, tuple) and {*map(type, value)} == {
+        bytes
+    }:  # JSON would turn it into base64
+        raise TypeError(
+            "its value is a tuple of bytes, such as siblings; merge them into one value"
+        )
     return value.encode() if isinstance(value, str) else ENCODER.encode(value)

@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from dynamo.cli.mapreduce import main
-from mapreduce import Cluster, Dataset, Job, Reducer, Step
+from mapreduce import Cluster, Dataset, Executable, Job, Reducer, Step
 from mapreduce.cluster import records
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
@@ -46,7 +46,7 @@ def warnings(result):
 
 def submit(cluster, *words):
     env = {"DYNAMO_CONFIG": str(cluster.config.path)}
-    done = CliRunner().invoke(main, ["submit", *words], env=env)
+    done = CliRunner().invoke(main, ["submit", "--replace", *words], env=env)
     assert done.exit_code == 0, done.output
     return done.output
 
@@ -169,6 +169,47 @@ def test_rewriting_keys_in_place_fails_before_it_destroys_siblings(cluster, cart
     with pytest.raises(JobFailed, match="concurrent writes"):
         changed.write("keys:both:", cluster=cluster)
     assert {key: cluster.store.get(key).values for key in carts} == carts
+
+
+def test_siblings_are_not_written_to_a_key_as_base64(cluster, carts):
+    with pytest.raises(JobFailed, match="tuple of bytes, such as siblings; merge them"):
+        Dataset.read("scan-siblings:both:").write("keys:copy:", cluster=cluster)
+    assert not list(cluster.store.list("copy:"))
+
+
+def test_streaming_program_receives_a_line_for_each_sibling(cluster, carts):
+    submit(cluster, "--mapper", "cat", "--reducers", "0", "scan-siblings:both:a", "-o", "/siblings")
+    lines = Dataset.read("/siblings").collect(cluster=cluster)
+    assert lines == ["both:ann\tmilk", "both:ann\ttea"]
+
+
+@pytest.mark.parametrize(("key", "value"), [("a", b"1\n2"), ("a\nb", b"1"), ("a\tb", b"1")])
+def test_streaming_program_never_receives_a_record_that_is_not_one_line(cluster, key, value):
+    job = Job("lines", mapper=Executable("cat"), reducers=0, max_attempts=1)
+    cluster.store.put(f"odd:{key}", value)
+    try:
+        with pytest.raises(JobFailed, match="don't fit on one line"):
+            job.run("scan:odd:", cluster=cluster)
+    finally:
+        cluster.store.delete(f"odd:{key}")
+
+
+def test_streaming_program_receives_a_final_newline_once_or_the_whole_value(cluster):
+    cluster.store.multi_put({"text:1": b"one\n", "text:2": b"one\ntwo\n"})
+    submit(cluster, "--mapper", "cat", "--reducers", "0", "scan:text:1", "-o", "/line")
+    assert Dataset.read("/line").collect(cluster=cluster) == ["text:1\tone"]
+    whole = "--input-format", "whole", "--reducers", "0"
+    submit(cluster, "--mapper", "wc -l", *whole, "scan-siblings:text:", "-o", "/counts")
+    assert sorted(map(int, Dataset.read("/counts").collect(cluster=cluster))) == [1, 2]
+
+
+def test_overlapping_scans_give_each_key_once_for_each_read(cluster):
+    prefixes = "scan:user:1", "scan:user:", "scan:user:"
+    assert sorted(run(cluster, *prefixes)) == PAIRS
+    assert sorted(Dataset.read(*prefixes).collect(cluster=cluster)) == PAIRS
+    assert sorted(Dataset.read(*prefixes[:2]).collect(cluster=cluster)) == PAIRS
+    both = Dataset.read("scan:user:").union(Dataset.read("scan:user:29"))
+    assert both.count(cluster=cluster) == len(PAIRS) + 1
 
 
 def test_scan_warns_about_prefixes_without_keys(cluster):

@@ -15,7 +15,7 @@ from mapreduce.data.formats import Batch
 from mapreduce.data.slices import Slice
 from mapreduce.engine.shuffle.lines.text import LineGroups, LinePairs, whole_lines
 from mapreduce.engine.shuffle.pieces import Group, LineForm
-from mapreduce.engine.usercode.executables import fields, grep
+from mapreduce.engine.usercode.executables import fields, grep, scans
 from mapreduce.engine.usercode.executables.environment import (
     NO_FILE,
     FilePart,
@@ -56,6 +56,10 @@ class ExecutableTask:
         `are_pairs` is true if the records' keys are data, as in the output of another step.
         """
         with_keys = are_pairs or self._command.reads_keys
+        if slices and slices[0].source == "scan":
+            batches = scans.one_per_sibling(batches)
+            if not self._command.whole_files:
+                batches = scans.as_lines(batches, self._command.input_separator)
         return self._pairs("mapper", self._mapped(batches, slices, with_keys))
 
     def run_reducer(self, groups: Iterable[Group], counters: Counter[str]) -> LinePairs:
@@ -104,7 +108,7 @@ class ExecutableTask:
                     yield from self._run(iter([fields.as_bytes(content)]), part)
             else:
                 yield from self._run(self._lines(of_file, with_keys), part)
-        if not was_run:
+        if not (was_run or self._command.whole_files):
             yield from self._run(iter(()), next(iter(parts.values()), NO_FILE))
 
     def _lines(self, batches: Iterator[Batch], with_keys: bool) -> Iterator[bytes]:
