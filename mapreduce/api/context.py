@@ -73,7 +73,7 @@ class Context:
     scratch: Path | None = None
     """A local folder for temporary files, deleted when the task ends."""
     ending: ExitStack = field(default_factory=ExitStack, repr=False)
-    """Resources to close when the task ends, also when it fails."""
+    """Resources to close when the task ends, also when it fails. Join threads before that."""
     _engine: EngineState = field(default_factory=EngineState, repr=False, compare=False)
 
     def __post_init__(self) -> None:

@@ -65,7 +65,8 @@ class Starts(Mapper):
 
 
 def run(start, work):
-    return run_setup(lambda context: start(lambda: work(context)))
+    _setups.append(lambda context: start(lambda: work(context)))
+    return Job("starts", mapper=Starts, reducers=0).run("range:1", runner="inline")
 
 
 @pytest.mark.parametrize("start", [in_thread, in_timer, in_pool])
@@ -98,52 +99,27 @@ def test_timer_or_pool_that_stays_in_a_librarys_function_fails_its_task(kind, re
         run(start, None)
 
 
-def run_setup(setup):
-    _setups.append(setup)
-    return Job("starts", mapper=Starts, reducers=0).run("range:1", runner="inline")
-
-
-def write_late(start, has_ended, path):
-    """Run a task that leaves a write to a file of `context.ending` to a thread."""
-
+def test_contexts_resources_stay_open_for_a_busy_thread(has_ended, tmp_path):
     def setup(context):
-        file = context.ending.enter_context(path.open("w"))
-        start(lambda: (has_ended.wait(), file.write("done")))
+        file = context.ending.enter_context((tmp_path / "log").open("w"))
+        in_thread(lambda: (has_ended.wait(), file.write("done")))
 
-    run_setup(setup)
-
-
-def test_contexts_resources_stay_open_for_a_pools_calls(has_ended, tmp_path):
-    write_late(in_pool, has_ended, tmp_path / "log")
+    _setups.append(setup)
+    Job("starts", mapper=Starts, reducers=0).run("range:1", runner="inline")
     assert (tmp_path / "log").read_text() == "done"
 
 
-@pytest.mark.parametrize("start", [in_thread, in_timer])
-def test_thread_that_uses_a_closed_resource_fails_its_task(start, has_ended, tmp_path):
-    hook = threading.excepthook
-    with pytest.raises(JobError, match=r"raised ValueError.*closed file.*join the thread"):
-        write_late(start, has_ended, tmp_path / "log")
-    assert threading.excepthook is hook
-
-
-def test_thread_that_the_contexts_callbacks_stop_is_no_error(released):
-    def setup(context):
-        thread = threading.Thread(target=lambda: released.wait())
-        thread.start()
-        context.ending.callback(thread.join)
-        context.ending.callback(released.set)
-
-    assert len(run_setup(setup)) == 1
-
-
-def test_pool_that_the_context_shuts_down_may_outlast_the_wait(released, tmp_path):
+def test_queued_calls_never_lose_the_contexts_resources_unnoticed(released, tmp_path):
     def setup(context):
         pool = context.ending.enter_context(ThreadPoolExecutor(1))
         context.ending.callback(released.set)
+        file = context.ending.enter_context((tmp_path / "log").open("w"))
         pool.submit(released.wait)
-        pool.submit((tmp_path / "done").touch)
+        pool.submit(file.write, "lost")
 
-    assert len(run_setup(setup)) == 1 and (tmp_path / "done").exists()
+    _setups.append(setup)
+    with pytest.raises(JobError, match=r"is still busy.*cleanup\(\)"):
+        Job("starts", mapper=Starts, reducers=0).run("range:1", runner="inline")
 
 
 @pytest.mark.slow
