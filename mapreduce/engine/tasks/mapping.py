@@ -38,15 +38,17 @@ def map_split(task: AttemptContext) -> Iterator[Pair]:
     records = _read_selected(task, wanted, as_tables=calling.maps_tables(mapper))
     if own is not None and own.csv_refusal:
         records = _without_csv(task, records, own.csv_refusal)
-    if own is None and _receives_objects(task, mapper):
+    if own is None and not task.input.has_old_rules and _may_compare_records(task, mapper):
         records = unordered_times.checked(records)
     return call_mapper(task, mapper, records, task.map_task.split)
 
 
-def _receives_objects(task: AttemptContext, mapper: Any) -> bool:
-    """Return whether a mapper passes records to the user's Python code as Python objects."""
+def _may_compare_records(task: AttemptContext, mapper: Any) -> bool:
+    """Return whether a `Job` uses its records as Python objects, instead of only copying them."""
+    if isinstance(mapper, ExecutableTask) or calling.maps_tables(mapper):
+        return False
     is_default = not task.input.mapper and task.step.mapper in (None, Mapper)
-    return not (is_default or isinstance(mapper, ExecutableTask) or calling.maps_tables(mapper))
+    return not (is_default and task.subjob.is_last_step and not task.subjob.reducers)
 
 
 def _without_csv(task: AttemptContext, batches: Iterator[Batch], reason: str) -> Iterator[Batch]:

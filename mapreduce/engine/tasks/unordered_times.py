@@ -1,4 +1,4 @@
-"""Keeps time strings that don't sort like their times away from a `Job`'s mapper.
+"""Keeps time strings that don't sort like their times away from a `Job`'s code.
 
 `mapreduce.dataset.plan.time_strings` applies the same rule to a dataset's functions.
 """
@@ -28,8 +28,8 @@ def _check(hint: Hint) -> None:
     for name, kind in hint.texts.items():
         if kind != NO_TYPE and not all(map(has_ordered_texts, time_types(parse_type(kind)))):
             raise JobError(
-                f"the mapper would receive the column {name!r} as strings that don't sort like its "
-                "times, because Python can't represent one of them. For nanoseconds, use the input "
-                "format parquet:times=pandas. To convert or ignore the strings yourself, use "
-                "parquet:times=text"
+                f"the job would receive the column {name!r} as strings that don't sort like its "
+                "times, because Python can't represent one of them. For nanoseconds, read the "
+                "Parquet files with the input format parquet:times=pandas. To convert or ignore "
+                "the strings yourself, use parquet:times=text"
             )

@@ -15,7 +15,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from mapreduce import Dataset, Job, Mapper, Reducer
+from mapreduce import Dataset, Job, Mapper, Reducer, Step
 from mapreduce.errors import JobError, JobFailed
 from tests.support import lengths
 
@@ -552,7 +552,7 @@ def test_time_strings_that_sort_unlike_their_times_reach_no_function(operation, 
         compared.collect(times="pandas", **INLINE)
 
 
-def test_time_strings_that_sort_unlike_their_times_reach_no_mapper(tmp_path):
+def test_time_strings_that_sort_unlike_their_times_reach_no_job(tmp_path):
     pq.write_table(DURATIONS, path := tmp_path / "took.parquet")
 
     def longest(input_format):
@@ -563,6 +563,9 @@ def test_time_strings_that_sort_unlike_their_times_reach_no_mapper(tmp_path):
         longest("parquet")
     assert longest("parquet:times=pandas") == datetime.timedelta(seconds=10)
     assert longest("parquet:times=text") == "PT9.000000001S"
+    for steps in [Step(reducer=max)], [Step(reducers=0), Step(mapper=lambda row: [(1, row)])]:
+        with pytest.raises(JobError, match="column 'Took' as strings"):
+            Job("later", input_format="parquet", steps=steps).run(path, **INLINE)
     assert len(Job("copy", input_format="parquet", reducers=0).run(path, **INLINE)) == 2
 
 
