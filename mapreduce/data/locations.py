@@ -89,6 +89,15 @@ def is_scan(path: str) -> bool:
     return not any(glob.iglob(path, recursive=True))  # noqa: PTH207
 
 
+def is_within_scan(path: str, other: str) -> bool:
+    """Return whether `other` is a scan with a shorter prefix, which includes the keys of `path`.
+
+    >>> is_within_scan("scan:user:7", "scan:user:"), is_within_scan("logs/2024", "logs/")
+    (True, False)
+    """
+    return other.startswith(SCANS) and path.startswith(other) and path != other
+
+
 def source_of(kind: Files, path: str) -> Source:
     """Return the kind of source that an input path refers to.
 

@@ -196,7 +196,7 @@ class Dataset(Computable[T_co]):
         if wrong:
             raise JobError(f"read takes paths, not {wrong[0]!r:.80}: for a list write read(*paths)")
         origins = tuple(path if isinstance(path, Result) else os.fspath(path) for path in paths)
-        unique = tuple(dict.fromkeys(origins)) or (JOB_INPUTS,)
+        unique = sources.without_repeats(origins) or (JOB_INPUTS,)
         check_choice("on_error", on_error, ("fail", "reject"))
         rejects = on_error == "reject"
         selected = rows.of_columns(columns)

@@ -36,7 +36,7 @@ from mapreduce.data.inputs.split_sizes import (
     max_split_bytes,
     rank_of,
 )
-from mapreduce.data.locations import SCANS, Files, file_name, source_for
+from mapreduce.data.locations import Files, file_name, is_within_scan, source_for
 from mapreduce.data.outputs.parts import portion_id
 from mapreduce.data.slices import NUMBERED, InputSpec, Slice, Source, Split
 from mapreduce.errors import InputMissing, JobError
@@ -271,7 +271,7 @@ def _choose_files(
     names: Counter[str] = Counter()
     for index, (spec, files) in enumerate(zip(inputs, listings)):
         source = source_for(kind, spec)
-        if source == "scan" and any(_includes(other, spec) for other in inputs):
+        if source == "scan" and not spec.has_old_rules and _is_scanned_anyway(spec, inputs):
             continue
         input_format = formats.reading("text" if source == "scan" else spec.format)
         offset = 0
@@ -311,10 +311,9 @@ def _choose_files(
             offset += file.size_bytes
 
 
-def _includes(other: InputSpec, scan: InputSpec) -> bool:
-    """Return whether `other` scans a shorter prefix than `scan`, for the same mapper."""
-    is_shorter = scan.path.startswith(other.path) and scan.path != other.path
-    return is_shorter and other.path.startswith(SCANS) and other.mapper == scan.mapper
+def _is_scanned_anyway(scan: InputSpec, inputs: Sequence[InputSpec]) -> bool:
+    paths = (other.path for other in inputs if other.mapper == scan.mapper)
+    return any(is_within_scan(scan.path, path) for path in paths)
 
 
 def _cut_file(

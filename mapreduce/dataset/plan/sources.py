@@ -18,7 +18,15 @@ from mapreduce.data.formats.delimited.rows import ReadRows
 from mapreduce.data.formats.options import Spelling
 from mapreduce.data.inputs import Files, InputSpec, content_sizes
 from mapreduce.data.inputs.numbers import parsed
-from mapreduce.data.locations import RANGE, SCANS, is_open_file, is_scan, is_uploaded, with_home
+from mapreduce.data.locations import (
+    RANGE,
+    SCANS,
+    is_open_file,
+    is_scan,
+    is_uploaded,
+    is_within_scan,
+    with_home,
+)
 from mapreduce.data.slices import Slice
 from mapreduce.dataset.base.operations import (
     Operation,
@@ -157,6 +165,16 @@ def is_divided_alike(
         == other.of_file(file.path).divides(file.size_bytes)
         for file in _files(job_input, store()) or ()
     )
+
+
+def without_repeats(origins: Sequence[Origin]) -> tuple[Origin, ...]:
+    """Drop repeated origins, and the scans whose keys another scan includes.
+
+    A job's plan would do this too, but not for a scan that is stored for several readers.
+    """
+    scans = [origin for origin in origins if isinstance(origin, str) and origin.startswith(SCANS)]
+    included = {scan for scan in scans if any(is_within_scan(scan, other) for other in scans)}
+    return tuple(origin for origin in dict.fromkeys(origins) if origin not in included)
 
 
 def shared_scans(readers: Mapping[Node, int], job_has_scan: bool) -> set[Origin]:

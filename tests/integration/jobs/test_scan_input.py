@@ -183,12 +183,13 @@ def test_streaming_program_receives_a_line_for_each_sibling(cluster, carts):
     assert lines == ["both:ann\tmilk", "both:ann\ttea"]
 
 
-@pytest.mark.parametrize(("key", "value"), [("a", b"1\n2"), ("a\nb", b"1"), ("a\tb", b"1")])
-def test_streaming_program_never_receives_a_record_that_is_not_one_line(cluster, key, value):
-    job = Job("lines", mapper=Executable("cat"), reducers=0, max_attempts=1)
+@pytest.mark.parametrize("role", ["mapper", "reducer"])
+@pytest.mark.parametrize(("key", "value"), [("a", b"1\n2"), ("a\nb", b"1")])
+def test_streaming_program_never_receives_a_pair_as_several_lines(cluster, role, key, value):
+    job = Job("lines", **{role: Executable("cat")}, max_attempts=1)
     cluster.store.put(f"odd:{key}", value)
     try:
-        with pytest.raises(JobFailed, match="don't fit on one line"):
+        with pytest.raises(JobFailed, match="has a newline inside"):
             job.run("scan:odd:", cluster=cluster)
     finally:
         cluster.store.delete(f"odd:{key}")
@@ -206,8 +207,10 @@ def test_streaming_program_receives_a_final_newline_once_or_the_whole_value(clus
 def test_overlapping_scans_give_each_key_once_for_each_read(cluster):
     prefixes = "scan:user:1", "scan:user:", "scan:user:"
     assert sorted(run(cluster, *prefixes)) == PAIRS
-    assert sorted(Dataset.read(*prefixes).collect(cluster=cluster)) == PAIRS
-    assert sorted(Dataset.read(*prefixes[:2]).collect(cluster=cluster)) == PAIRS
+    users = Dataset.read(*prefixes)
+    assert sorted(users.collect(cluster=cluster)) == PAIRS
+    for other in users, Dataset.read("scan:user:"):
+        assert sorted(users.union(other).collect(cluster=cluster)) == sorted(2 * PAIRS)
     both = Dataset.read("scan:user:").union(Dataset.read("scan:user:29"))
     assert both.count(cluster=cluster) == len(PAIRS) + 1
 

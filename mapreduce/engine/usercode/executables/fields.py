@@ -7,6 +7,7 @@ Everything is bytes. If the value is None, the line is the key alone.
 Hadoop Streaming, except that a line without a separator has an empty value there.)
 """
 
+import contextlib
 import itertools
 import operator
 import zlib
@@ -20,6 +21,7 @@ from mapreduce.data.batching import batches
 from mapreduce.data.formats import Batch
 from mapreduce.data.formats.json.json_encoder import ENCODER
 from mapreduce.data.formats.text.lines import LineBatch
+from mapreduce.errors import JobError
 
 FEED_BYTES = 256 << 10
 """The approximate size of a block of lines."""
@@ -55,9 +57,7 @@ def lines_of_pairs(records: Iterator[Pair], separator: bytes) -> Iterator[bytes]
     >>> list(lines_of_pairs(iter([("to", 1), (b"be", None)]), b"\\t"))
     [b'to\\t1\\nbe\\n']
     """
-    return _encoded(
-        records, lambda pairs: b"".join(_line(key, value, separator) for key, value in pairs)
-    )
+    return _encoded(records, lambda pairs: _lines(pairs, separator))
 
 
 def _encoded(items: Iterator[Any], encode: Callable[[list[Any]], bytes]) -> Iterator[bytes]:
@@ -91,10 +91,33 @@ def lines_of_groups(
 
 def _lines_of_key(key: bytes, values: list[Any], separator: bytes) -> bytes:
     head = key + separator
-    try:
-        return head + (b"\n" + head).join(values) + b"\n"
-    except TypeError:  # some values are not bytes
-        return b"".join(_line(key, value, separator) for value in values)
+    with contextlib.suppress(TypeError):  # some values are not bytes
+        block = head + (b"\n" + head).join(values) + b"\n"
+        if block.count(b"\n") == len(values):
+            return block
+    return _lines([(key, value) for value in values], separator)
+
+
+def _lines(pairs: list[Pair], separator: bytes) -> bytes:
+    block = b"".join(_line(key, value, separator) for key, value in pairs)
+    if block.count(b"\n") == len(pairs):
+        return block
+    return b"".join(_single_line(key, value, separator) for key, value in pairs)
+
+
+def _single_line(key: Any, value: Any, separator: bytes) -> bytes:
+    """Return a pair's line, without a second newline at its end, or raise `JobError`.
+
+    >>> _single_line("cart:ann", b"tea\\n", b"\\t")
+    b'cart:ann\\ttea\\n'
+    """
+    line, _, rest = _line(key, value, separator).partition(b"\n")
+    if rest not in (b"", b"\n"):
+        raise JobError(
+            f"the pair with the key {key!r:.80} has a newline inside, so a program would read it "
+            "as several pairs: encode the pair in a Python mapper first, as with json.dumps"
+        )
+    return line + b"\n"
 
 
 def _line(key: Any, value: Any, separator: bytes) -> bytes:

@@ -15,7 +15,7 @@ from mapreduce.data.formats import Batch
 from mapreduce.data.slices import Slice
 from mapreduce.engine.shuffle.lines.text import LineGroups, LinePairs, whole_lines
 from mapreduce.engine.shuffle.pieces import Group, LineForm
-from mapreduce.engine.usercode.executables import fields, grep, scans
+from mapreduce.engine.usercode.executables import fields, grep
 from mapreduce.engine.usercode.executables.environment import (
     NO_FILE,
     FilePart,
@@ -57,9 +57,7 @@ class ExecutableTask:
         """
         with_keys = are_pairs or self._command.reads_keys
         if slices and slices[0].source == "scan":
-            batches = scans.one_per_sibling(batches)
-            if not self._command.whole_files:
-                batches = scans.as_lines(batches, self._command.input_separator)
+            batches = map(_one_per_sibling, batches)
         return self._pairs("mapper", self._mapped(batches, slices, with_keys))
 
     def run_reducer(self, groups: Iterable[Group], counters: Counter[str]) -> LinePairs:
@@ -192,6 +190,16 @@ class ExecutableTask:
     @property
     def _description(self) -> str:
         return f"the {self._role} {self._command.name!r}"
+
+
+def _one_per_sibling(batch: Batch) -> Batch:
+    """Replace each scanned record that has a tuple of values by a record for each value."""
+    records = [
+        (key, value)
+        for key, values in batch.pairs
+        for value in (values if isinstance(values, tuple) else (values,))
+    ]
+    return Batch(records)
 
 
 def _records(batches: Iterator[Batch]) -> Iterator[Pair]:
