@@ -40,7 +40,7 @@ def test_files_option_writes_that_many_files_with_items_in_order(count, files, t
 @pytest.mark.parametrize("format", ["parquet", "csv", "jsonlines:compress=gzip", "pickle"])
 def test_output_files_are_close_to_requested_file_size(format, tmp_path):
     def row(n):  # the row size grows with n
-        return {"id": str(n), "text": random.Random(n).randbytes(20 + n // 10).hex()}
+        return {"id": f"n{n}", "text": random.Random(n).randbytes(20 + n // 10).hex()}
 
     result = (
         Dataset.range(4000).map(row).write(tmp_path, format=format, file_size="200kB", **INLINE)

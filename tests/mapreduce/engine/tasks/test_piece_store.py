@@ -17,7 +17,7 @@ from mapreduce.engine.shuffle import grouped
 from mapreduce.engine.shuffle.pairs.collector import PairCollector
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
-from mapreduce.engine.shuffle.pieces import Piece
+from mapreduce.engine.shuffle.pieces import PIECE_COPIES, Piece
 from mapreduce.engine.tasks.piece_store import PieceSink, make_fetch, reporting_all_losses
 from mapreduce.errors import PieceLost
 from tests.support.running import running
@@ -155,7 +155,7 @@ def test_corrupt_pieces_are_reported_lost_but_unreachable_pieces_are_not(
 
     with running(config) as cluster, Client(config.node_addresses.values(), timeout_s=3) as store:
         pieces = [piece for index in range(2) for piece in mapped(store, index, pairs, 1)]
-        wait_until(lambda: len(copies()) == 2 * nodes, "all copies")
+        wait_until(lambda: len(copies()) == 2 * min(nodes, PIECE_COPIES), "all copies")
         for copy in copies():
             copy.write_bytes(copy.read_bytes()[::-1])
         pieces += [piece for index in range(2, 12) for piece in mapped(store, index, [("a", 1)], 1)]
