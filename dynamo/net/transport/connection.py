@@ -298,7 +298,8 @@ class Connection:
                 f"the server at {self._address} does not accept {key}: it was revoked, or is for "
                 "another cluster; ask an administrator of the cluster for a key"
             )
-        if event in OTHER_KEY and not self._context.has_other_key(self._address):
+        tried = self._rpc.server_key
+        if event in OTHER_KEY and not self._context.has_other_key(self._address, tried):
             return HandshakeFailed, f"the server at {self._address} closed the connection at once"
         if event in OTHER_KEY and key is None:
             return KeyRefused, (

@@ -59,6 +59,8 @@ class Client:
         self.socket.setsockopt(LINGER, 0)
         self._answers: dict[bytes, AsyncResult] = {}
         """The results that greenlets wait for, by call id."""
+        self.server_key = ""
+        """The server's public key that this client trusts, once it has begun to connect."""
         self._has_answered = False
         self.cluster = ANY_CLUSTER
         """The identity of the server's cluster, from its latest answer."""
@@ -76,7 +78,7 @@ class Client:
         self._reader = gevent.spawn(self._read)
 
     def connect(self, address: str, relay: str = "", ip: str = "") -> None:
-        self._context.connect(self.socket, address, relay, ip)
+        self.server_key = self._context.connect(self.socket, address, relay, ip)
 
     def allow_delay(self, delay_s: float) -> None:
         """Extend call timeouts to allow for `delay_s`, the time of `ROUND_TRIPS` round trips."""

@@ -111,12 +111,12 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
     key: KeyFile | None
     cluster: Identity
     """The cluster that this context's servers belong to, and that its calls are meant for."""
-    handshakes_failed: Counter[str]
-    """The number of failed handshakes with each address since its last successful call."""
+    handshakes_failed: dict[str, Counter[str]]
+    """The failed handshakes with each address since its last successful call, by server key."""
     handshake_s: dict[str, float]
     """The duration of the latest handshake with each address."""
     connections: set[OpenConnection]
-    _next_key: Counter[str]
+    _next_key: dict[str, str]
     _read_at: int
     _listened: int
     _id_prefix: bytes
@@ -129,10 +129,10 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
         self.max_sockets = SOCKETS
         self.key = key
         self.cluster = cluster
-        self.handshakes_failed = Counter()
+        self.handshakes_failed = {}
         self.handshake_s = {}
         self.connections = set()
-        self._next_key = Counter()
+        self._next_key = {}
         self._listened = 0
         self._id_prefix = secrets.token_hex(8).encode()
         self._id_numbers = count()
@@ -158,23 +158,26 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
         """Return a new unique id for a zerorpc message."""
         return b"%s%x" % (self._id_prefix, next(self._id_numbers))
 
-    def connect(self, socket: Any, address: str, relay: str = "", ip: str = "") -> None:
+    def connect(self, socket: Any, address: str, relay: str = "", ip: str = "") -> str:
         """Connect `socket` to the server at `address`, or to its proxy in the folder `relay`.
 
         If `address` has a host name, pass the resolved `ip` too: see `dynamo.host_names`.
+        Returns the server key that the socket trusts, or "" for no encryption.
         """
         if relay:
             socket.connect(f"ipc://{relay}/{address}")
-            return
+            return ""
         self.reload_key()
         # Disable the handshake timeout, because ZeroMQ reports it just like a key mismatch.
         # Calls have their own timeouts.
         socket.handshake_ivl = 0
         servers = server_keys(self.key)
-        if self.key and (server := servers[self._next_key[address] % len(servers)]):
+        server = self._next_key[address] if self._next_key.get(address) in servers else servers[0]
+        if self.key and server:
             secure_client(socket, self.key, server)
         socket.ipv6 = is_ipv6(address)
         socket.connect(f"tcp://{with_host(address, ip) if ip else address}")
+        return server
 
     def listen(self, socket: Any, address: str) -> None:
         """Bind `socket` to `address`.
@@ -208,15 +211,16 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
                     keyfiles.replace(Path(self.key.path), self.key)
             self._read_at = _modified_at(self.key)
 
-    def has_other_key(self, address: str) -> bool:
-        """Record a failed handshake, and return whether all known server keys have now failed.
+    def has_other_key(self, address: str, tried: str) -> bool:
+        """Record a failed handshake, and return whether each known server key has failed twice.
 
-        The next connection to `address` tries the next key. A single failure proves nothing,
-        because the server may have just exited or be changing its key.
+        The next connection to `address` tries the key with the fewest failures. A single failure
+        proves nothing, because the server may have just exited or be changing its key.
         """
-        self._next_key[address] += 1
-        self.handshakes_failed[address] += 1
-        return self.handshakes_failed[address] > len(server_keys(self.key))
+        failures = self.handshakes_failed.setdefault(address, Counter())
+        failures[tried] += 1
+        self._next_key[address] = min(server_keys(self.key), key=failures.__getitem__)
+        return failures[self._next_key[address]] >= 2
 
     def reload_key(self) -> None:
         """Read the key file again if it has changed."""

@@ -15,7 +15,13 @@ from dynamo import keyfiles, users
 from dynamo.errors import Unreachable
 from dynamo.keyfiles import KeyFile, Role
 from dynamo.net.transport.access import AccessControl, caller
-from dynamo.net.transport.connection import Connection, ConnectionLost, KeyRefused, on_connection
+from dynamo.net.transport.connection import (
+    Connection,
+    ConnectionLost,
+    HandshakeFailed,
+    KeyRefused,
+    on_connection,
+)
 from dynamo.net.transport.green_socket import GreenSocket
 from dynamo.net.transport.rpc import Server
 from dynamo.net.transport.sockets import SocketContext, new_key
@@ -74,6 +80,28 @@ def is_refused(address: str, key: KeyFile | None) -> bool:
                 continue
             return False
     return False
+
+
+@pytest.mark.parametrize("count", [2, 3, 4])
+def test_simultaneous_connections_with_the_old_server_key_refuse_no_client(
+    file: Path, count: int
+) -> None:
+    old, new = new_key("server", cluster="test"), keyfiles.read(file)
+    key = replace(new, servers=(old.public, new.public))
+    with serving(file) as address, closing(SocketContext(key)) as context:
+        for connection in [Connection(address, DEADLINE_S, context) for _ in range(count)]:
+            with pytest.raises(HandshakeFailed):
+                connection("who")
+        assert who(address, context) == "server (server)"
+
+
+def test_client_keeps_the_working_server_key_when_the_server_lists_it_first(file: Path) -> None:
+    old, new = new_key("server", cluster="test"), keyfiles.read(file)
+    key = replace(new, servers=(old.public, new.public))
+    with serving(file) as address, SocketContext(key) as context:
+        on_connection(address, DEADLINE_S, context, lambda connection: connection("who"))
+        context.key = replace(key, servers=(new.public, old.public))
+        assert who(address, context) == "server (server)"
 
 
 @pytest.mark.slow
