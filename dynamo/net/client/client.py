@@ -426,6 +426,7 @@ class Client(Store):
         return [ring.partition_owners(partition, n) for partition in range(len(ring.owners))]
 
     def _neighbourhood(self) -> Neighbourhood:
+        self._known_ring("locate", "", None)  # the nodes' hosts arrive with the ring
         return self._router.neighbourhood()
 
     def _short_of_space(self) -> frozenset[str]:

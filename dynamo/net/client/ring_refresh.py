@@ -217,10 +217,10 @@ class RingRefresh:
             return
         addresses = {node: self._routes.get((node, at), at) for node, at in reply.addresses.items()}
         changed = self._relink(addresses) or self.known != (ring, reply.n)
-        self.known = (ring, reply.n)
         self.r = reply.r
         hosts = {node: host_of(address) for node, address in reply.addresses.items()}
         self.near = frozenset(n for n in hosts if hosts[n] == hosts.get(self._prefer or ""))
+        self.known = (ring, reply.n)  # last, because other threads then use the fields above
         if changed:
             self._on_ring_change()
 

@@ -28,7 +28,7 @@ from dynamo.errors import (
 from dynamo.net.client import Client, router
 from dynamo.net.transport import link
 from dynamo.protocol.messages import Get
-from dynamo.store import Written
+from dynamo.store import Written, neighbourhood
 from dynamo.values.ring import ACCEPTED
 from dynamo.values.versions import NOTHING_SEEN
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
@@ -411,6 +411,12 @@ def test_acknowledged_puts_survive_kill_9_of_all_nodes(own_cluster: ClusterConfi
         assert [r.value for r in readings.values()] == [b"%d" % number for number in range(500)]
         client.put("k1", b"newer", context=readings["k1"].context)
         assert client.get("k1", r=3).values == (b"newer",)
+
+
+@pytest.mark.slow
+def test_new_client_knows_the_nodes_on_its_host(cluster: ClusterConfig) -> None:
+    with Client(addresses(cluster), prefer="n1", timeout_s=DEADLINE_S) as client:
+        assert neighbourhood(client).near == {node.name for node in cluster.nodes}
 
 
 @pytest.mark.slow
