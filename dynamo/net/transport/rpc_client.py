@@ -60,7 +60,7 @@ class Client:
         self._answers: dict[bytes, AsyncResult] = {}
         """The results that greenlets wait for, by call id."""
         self.server_key = ""
-        """The server's public key that this client trusts, once it has begun to connect."""
+        """The server key that `SocketContext.connect` has chosen for this connection."""
         self._has_answered = False
         self.cluster = ANY_CLUSTER
         """The identity of the server's cluster, from its latest answer."""

@@ -162,17 +162,17 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
         """Connect `socket` to the server at `address`, or to its proxy in the folder `relay`.
 
         If `address` has a host name, pass the resolved `ip` too: see `dynamo.host_names`.
-        Returns the server key that the socket trusts, or "" for no encryption.
+        Returns the server key to pass to `has_other_key` if the handshake fails.
         """
+        self.reload_key()
+        servers = server_keys(self.key)
+        server = self._next_key[address] if self._next_key.get(address) in servers else servers[0]
         if relay:
             socket.connect(f"ipc://{relay}/{address}")
-            return ""
-        self.reload_key()
+            return server
         # Disable the handshake timeout, because ZeroMQ reports it just like a key mismatch.
         # Calls have their own timeouts.
         socket.handshake_ivl = 0
-        servers = server_keys(self.key)
-        server = self._next_key[address] if self._next_key.get(address) in servers else servers[0]
         if self.key and server:
             secure_client(socket, self.key, server)
         socket.ipv6 = is_ipv6(address)

@@ -10,6 +10,7 @@ import gevent
 import pytest
 import zerorpc
 from msgspec.structs import replace
+from zmq import DEALER
 
 from dynamo import keyfiles, users
 from dynamo.errors import Unreachable
@@ -93,6 +94,13 @@ def test_simultaneous_connections_with_the_old_server_key_refuse_no_client(
             with pytest.raises(HandshakeFailed):
                 connection("who")
         assert who(address, context) == "server (server)"
+
+
+def test_failed_handshakes_with_a_relay_end_in_a_refusal(file: Path) -> None:
+    address = "127.0.0.1:1"
+    with SocketContext(keyfiles.read(file)) as context, closing(context.socket(DEALER)) as client:
+        tried = context.connect(client, address, relay="@no-relay")
+        assert [context.has_other_key(address, tried) for _ in range(2)] == [False, True]
 
 
 def test_client_keeps_the_working_server_key_when_the_server_lists_it_first(file: Path) -> None:
