@@ -126,9 +126,8 @@ def _key(key: Any) -> str:
 def _value(value: Any) -> bytes:
     if isinstance(value, bytes | bytearray):
         return bytes(value)
-    if isinstance(value, tuple) and {*map(type, value)} == {
-        bytes
-    }:  # JSON would turn it into base64
+    if isinstance(value, tuple) and set(map(type, value)) == {bytes}:
+        # JSON would turn the bytes into base64.
         raise TypeError(
             "its value is a tuple of bytes, such as siblings; merge them into one value"
         )

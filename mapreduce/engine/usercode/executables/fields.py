@@ -7,7 +7,6 @@ Everything is bytes. If the value is None, the line is the key alone.
 Hadoop Streaming, except that a line without a separator has an empty value there.)
 """
 
-import contextlib
 import itertools
 import operator
 import zlib
@@ -91,10 +90,12 @@ def lines_of_groups(
 
 def _lines_of_key(key: bytes, values: list[Any], separator: bytes) -> bytes:
     head = key + separator
-    with contextlib.suppress(TypeError):  # some values are not bytes
+    try:
         block = head + (b"\n" + head).join(values) + b"\n"
         if block.count(b"\n") == len(values):
             return block
+    except TypeError:  # some values are not bytes
+        pass
     return _lines([(key, value) for value in values], separator)
 
 
