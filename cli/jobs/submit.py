@@ -324,8 +324,9 @@ def submit(
 
     INPUT is a local file, folder or glob, a path in the store, which begins with /, or a URL. An
     absolute path that exists both on this machine and in the store is refused. scan:PREFIX reads
-    keys in the store, which may change during the job. keys:PREFIX reads a small set of keys in
-    order; these must not change.
+    keys in the store, which may change during the job. If they may have siblings, use
+    scan-siblings:PREFIX or scan-newest:PREFIX. keys:PREFIX reads a small set of keys in order;
+    these must not change.
 
     Relative paths that SOURCE itself names as inputs are local too. SOURCE may be in the store, as
     for new_job.

@@ -151,6 +151,7 @@ class Dataset(Computable[T_co]):
             *paths: Files, folders, globs, URLs or job results. In a job file, omit them to read
                 the command's inputs. On a cluster, paths that begin with / are in the store, and
                 "scan:PREFIX" gives the store's keys as pairs (key, bytes), whatever `format` is.
+                For keys with siblings, see docs/reference/inputs-and-outputs.md#scans.
             format: An input format with its options: see docs/reference/formats.md#input. The
                 default follows each file's extension. Items are pairs for the formats whose keys
                 are data: `pairs`, `pickle`, `whole`, and any format with `pairs=yes`.

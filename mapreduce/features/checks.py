@@ -59,6 +59,22 @@ def check_scans(spec: JobSpec) -> None:
             )
 
 
+def check_key_overlap(spec: JobSpec) -> None:
+    """Raise `JobError` if a `keys:` output can share keys with an input, also before `persist`."""
+    if not spec.output.startswith(KEYS):
+        return
+    written = spec.output.removeprefix(KEYS)
+    paths = [each.path for each in spec.inputs if each.path.startswith((KEYS, *SCANS))]
+    for path in (*paths, *spec.earlier_key_inputs):
+        read = path.partition(":")[2]
+        if read.startswith(written) or written.startswith(read):
+            raise JobError(
+                f"the input {path} overlaps the output {spec.output}, so the job could overwrite "
+                "newer values and drop their time to live: use prefixes that don't overlap, or "
+                "change the keys as in docs/guides/applications.md#change-keys-in-place"
+            )
+
+
 def check_requests(spec: JobSpec, capacities: Mapping[str, Capacity], remedy: str) -> None:
     """Raise `JobError` if the tasks of a step need more than any of the workers has.
 
@@ -145,30 +161,7 @@ def _check_keys(spec: JobSpec) -> None:
             f"{spec.output.removeprefix(KEYS)}s:1: end the prefix with a separator, as in "
             f"{spec.output}:"
         )
-    if spec.overwrite and (paths := overlapping_key_inputs(spec, before_persist=False)):
-        raise JobError(
-            f"overwrite could delete keys of the input {paths[0]}, which overlaps the output "
-            f"{spec.output}: write to another prefix, or change the keys in place as in "
-            "docs/guides/applications.md#change-keys-in-place"
-        )
-
-
-def overlapping_key_inputs(spec: JobSpec, *, before_persist: bool = True) -> list[str]:
-    """Return the `keys:` and `scan:` inputs that can share keys with a `keys:` output.
-
-    `before_persist` includes the inputs of the jobs that persisted this job's inputs.
-    """
-    if not spec.output.startswith(KEYS):
-        return []
-    written = spec.output.removeprefix(KEYS)
-    paths = [each.path for each in spec.inputs if each.path.startswith((KEYS, *SCANS))]
-    paths += spec.earlier_key_inputs if before_persist else ()
-    prefixes = {path: path.partition(":")[2] for path in paths}
-    return [
-        path
-        for path, read in prefixes.items()
-        if read.startswith(written) or written.startswith(read)
-    ]
+    check_key_overlap(spec)
 
 
 def _check_update(spec: JobSpec) -> None:

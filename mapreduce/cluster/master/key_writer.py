@@ -6,7 +6,6 @@ from mapreduce.data.outputs.keys_commit import KeysCommit
 from mapreduce.engine.plan.notes import DELETED, Note
 from mapreduce.engine.plan.reject_limit import REJECTED_COUNTER
 from mapreduce.engine.runs.run import Run
-from mapreduce.features.checks import overlapping_key_inputs
 
 
 class KeyWriter:
@@ -60,8 +59,6 @@ class KeyWriter:
 
     def _reason_to_keep_stale(self) -> str:
         """Return why a key without a result may still be wanted, or "" if it is certainly stale."""
-        if paths := overlapping_key_inputs(self._run.spec):
-            return f"it overlaps the input {paths[0]}, which the pipeline read before persist"
         counters = self._run.counters()
         if any(count for name, count in counters.items() if name.startswith(REJECTED_COUNTER)):
             return "the job rejected some items"

@@ -5,10 +5,9 @@ from collections.abc import Iterator, Sequence
 
 from mapreduce.data.inputs.scan import OWN_KEYS_COUNTER
 from mapreduce.data.slices import Slice
-from mapreduce.engine.plan.specs import JobSpec, TaskResult
+from mapreduce.engine.plan.specs import TaskResult
 from mapreduce.engine.runs.run import Run
 from mapreduce.engine.runs.subjob import Subjob
-from mapreduce.features.checks import overlapping_key_inputs
 
 MANY_KEYS = 100_000
 
@@ -35,16 +34,6 @@ def warnings(run: Run, subjob: Subjob, results: Sequence[TaskResult]) -> Iterato
             hint = ", in which * is not a wildcard" if "*" in path else ""
             yield f"{path} is empty: no key of an application begins with this prefix{hint}"
         yield from _scan_warnings(run, path, counters)
-
-
-def rewrite_warnings(spec: JobSpec) -> Iterator[str]:
-    """Yield a warning for each input whose keys the job's output may overwrite."""
-    for path in overlapping_key_inputs(spec):
-        yield (
-            f"the output {spec.output} overlaps the input {path}, and a key that the job "
-            "overwrites loses its time to live and its siblings: to change keys in place, call "
-            "dynamo.update.update in the tasks, as in docs/guides/applications.md"
-        )
 
 
 def _begins_key(part: Slice) -> bool:

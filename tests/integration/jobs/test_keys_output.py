@@ -63,16 +63,14 @@ def test_overwrite_keeps_keys_if_items_were_lost_before_persist(cluster, prefix,
 
 @pytest.mark.slow
 @pytest.mark.parametrize("source", ["scan:{}", "keys:{}a"])
-def test_overwrite_keeps_keys_that_were_read_before_persist(cluster, prefix, capsys, source):
+def test_keys_that_were_read_before_persist_are_not_overwritten(cluster, prefix, source):
     store = cluster.store
     store.multi_put({f"{prefix}ann": b"TEA", f"{prefix}bo": b"milk"})
     carts = Dataset.read(source.format(prefix)).persist(cluster=cluster)
-    corrected = carts.map(lambda _: ("ann", "tea"))
-    corrected.persist().write(f"keys:{prefix}", overwrite=True)
-    assert [store.get(key).value for key in store.list(prefix)] == [b"tea", b"milk"]
-    warnings = capsys.readouterr().err
-    assert "has deleted no key" in warnings
-    assert "loses its time to live" in warnings
+    corrected = carts.map(lambda _: ("ann", "tea")).persist()
+    with pytest.raises(JobError, match="overlaps the output"):
+        corrected.write(f"keys:{prefix}")
+    assert [store.get(key).value for key in store.list(prefix)] == [b"TEA", b"milk"]
 
 
 @pytest.mark.slow
@@ -88,7 +86,7 @@ def test_unsupported_options_for_keys_output_are_rejected_with_a_remedy(cluster,
     pairs = Dataset.read(f"scan:{prefix}")
     with pytest.raises(JobError, match=r"rejects=True .* is for files"):
         pairs.write(f"keys:new-{prefix}", rejects=True, cluster=cluster)
-    with pytest.raises(JobError, match=r"another prefix, or .*#change-keys-in-place"):
+    with pytest.raises(JobError, match=r"don't overlap, or .*#change-keys-in-place"):
         pairs.write(f"keys:{prefix}", overwrite=True, cluster=cluster)
 
 

@@ -157,18 +157,11 @@ def test_all_kinds_of_scan_follow_the_same_rules(cluster, kind):
     assert paths.count(f"{kind}:user:") == 1
     assert [key for key, _ in users.sort().collect(cluster=cluster)] == sorted(USERS)
     with pytest.raises(JobError, match="overlaps the output"):
-        users.write("keys:user:", overwrite=True, cluster=cluster)
+        users.write("keys:user:", cluster=cluster)
     with pytest.raises(JobError, match="run the job on a cluster"):
         users.count(runner="inline")
     with pytest.raises(JobError, match="that the cluster keeps"):
         run(cluster, f"{kind}:/")
-
-
-def test_rewriting_keys_in_place_fails_before_it_destroys_siblings(cluster, carts):
-    changed = Dataset.read("scan:both:").map(lambda pair: (pair[0][5:], pair[1].upper()))
-    with pytest.raises(JobFailed, match="concurrent writes"):
-        changed.write("keys:both:", cluster=cluster)
-    assert {key: cluster.store.get(key).values for key in carts} == carts
 
 
 def test_siblings_are_not_written_to_a_key_as_base64(cluster, carts):

@@ -35,7 +35,7 @@ from mapreduce.engine.runs.subjob import Subjob, TaskTables
 from mapreduce.engine.scheduling.events import AttemptId, JobState
 from mapreduce.engine.store_outages import is_full
 from mapreduce.errors import InputChanged, JobFailed, OutputExists, TermOver
-from mapreduce.features.report.key_inputs import rewrite_warnings
+from mapreduce.features.checks import check_key_overlap
 from mapreduce.features.reuse.cluster import eviction
 from mapreduce.features.reuse.cluster.entries import has_cached
 
@@ -43,9 +43,7 @@ COMMIT_TRIES = 3
 
 
 def new_run(id: str, spec: JobSpec, code: bytes, tables: TaskTables) -> Run:
-    run = Run(id, spec, tables, "store", records.work_folder(id), code=code)
-    run.driver_notes += [Note(topic="warning", text=text) for text in rewrite_warnings(spec)]
-    return run
+    return Run(id, spec, tables, "store", records.work_folder(id), code=code)
 
 
 def plan_new(
@@ -107,6 +105,7 @@ def prepare(store: Store, run: Run, code: bytes, term: int) -> None:
 
 def check_output(store: Store, run: Run) -> None:
     """Raise unless the run's output can be written."""
+    check_key_overlap(run.spec)  # `run_job` does not repeat the checks of a stored job
     output = run.open_output(store)
     if run.replaces_output and not run.spec.changes_output:  # the folder has the job's own output
         output.check_writable()

@@ -11,13 +11,13 @@ from dynamo.cli.views import job_view
 from dynamo.net.server import permissions
 from dynamo.store import MemoryStore
 from mapreduce import Dataset, Job
+from mapreduce.cluster import records
 from mapreduce.data.outputs import keys
 from mapreduce.engine.scheduling.events import AttemptId, JobState
 from mapreduce.errors import BadRecord, JobError
 from mapreduce.features.checks import check_spec
 from mapreduce.features.outcomes import FullResult, Outcome
 from mapreduce.features.report import stages
-from mapreduce.features.report.key_inputs import rewrite_warnings
 from mapreduce.features.report.record import as_status
 from mapreduce.runners import bars
 from mapreduce.runners.cluster import notebook
@@ -229,13 +229,26 @@ def test_overwrite_needs_a_prefix_that_ends_in_a_separator(output):
 
 
 @pytest.mark.parametrize("path", ["scan:n:", "scan:", "scan:n:a", "keys:n"])
-def test_input_that_overlaps_a_keys_output_warns_and_forbids_overwrite(path):
+@pytest.mark.parametrize("overwrite", [False, True])
+def test_input_that_overlaps_a_keys_output_is_refused(path, overwrite):
     inputs = "scan:no:", path
-    [warning] = rewrite_warnings(job_spec(output=OUTPUT, inputs=inputs))
-    assert "loses its time to live and its siblings" in warning
-    check_spec(job_spec(output=OUTPUT, inputs=inputs[:1], overwrite=True))
-    with pytest.raises(JobError, match=f"the input {path}, which overlaps"):
-        check_spec(job_spec(output=OUTPUT, inputs=inputs, overwrite=True))
+    check_spec(job_spec(output=OUTPUT, inputs=inputs[:1], overwrite=overwrite))
+    with pytest.raises(JobError, match=f"the input {path} overlaps the output"):
+        check_spec(job_spec(output=OUTPUT, inputs=inputs, overwrite=overwrite))
+
+
+@pytest.mark.slow
+def test_stored_job_that_rewrites_its_input_keys_does_not_start(store, tmp_path):
+    store.put("n:a", b"kept")
+    with succession(store, tmp_path) as masters:
+        term = masters.lead()
+        TaskServer().report(term)
+        term.requests.new_job(job_spec(output=OUTPUT), SOURCE)
+        # Earlier releases stored such a job.
+        store.multi_put(records.description(job_spec(output=OUTPUT, inputs=["keys:n:"]), SOURCE))
+        with pytest.raises(JobError, match="overlaps the output"):
+            term.requests.run_job("wc")
+    assert written(store) == {"n:a": (b"kept",)}
 
 
 def test_keys_output_stores_large_bytes_strings_and_json_values():
