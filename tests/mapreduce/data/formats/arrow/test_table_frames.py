@@ -107,7 +107,11 @@ def line(tmp_path):
 
 @pytest.fixture
 def no_python_objects(monkeypatch):
-    monkeypatch.setattr(tables.columns, "values", None)
+    def refuse(*_arguments, **_options):
+        raise AssertionError("a column was converted to Python objects")
+
+    # A module that a job imports meanwhile would keep a replaced function for later tests.
+    monkeypatch.setattr(tables.columns.values, "__code__", refuse.__code__)
     monkeypatch.setattr(table_frames, "_column", None)
 
 
