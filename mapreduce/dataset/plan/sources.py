@@ -42,6 +42,7 @@ from mapreduce.dataset.base.records import (
 from mapreduce.dataset.plan import source_types
 from mapreduce.dataset.plan.nodes import Node, Source
 from mapreduce.dataset.plan.source_types import SourceTypes
+from mapreduce.engine.plan import plan_version
 from mapreduce.engine.usercode.shipping.staged_items import StagedItems
 from mapreduce.runners import result_inputs
 from mapreduce.runners.result import RunResult
@@ -172,6 +173,8 @@ def without_repeats(origins: Sequence[Origin]) -> tuple[Origin, ...]:
 
     A job's plan would do this too, but not for a scan that is stored for several readers.
     """
+    if plan_version.current() < 5:
+        return tuple(dict.fromkeys(origins))
     scans = [origin for origin in origins if isinstance(origin, str) and origin.startswith(SCANS)]
     included = {scan for scan in scans if any(is_within_scan(scan, other) for other in scans)}
     return tuple(origin for origin in dict.fromkeys(origins) if origin not in included)

@@ -18,7 +18,7 @@ samples its input, and thereby which part file receives a row.
    text outputs omit a NullWritable.
    Index labels, NaN and yielded tables in the results of a batch or group function are converted,
    and its decimals have placeholder types. Many tiny files get more splits, and wide Parquet files
-   get no empty ones. A task's number of operations is limited.
+   get no empty ones. A task's number of operations is limited. Overlapping scans give a key once.
    These are errors: a hidden file that looks like data, an SQL field that no row has, pandas
    periods, time strings that would compare wrongly, durations with nanoseconds in SQL, a partition
    column that another `read` turns into strings, and a table among the results of a function that

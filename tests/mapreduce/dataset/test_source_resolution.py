@@ -78,6 +78,13 @@ def test_stored_job_keeps_its_mapper_for_each_path(overlapping, version, mappers
     assert len({source.mapper for source in step.inputs}) == mappers
 
 
+@pytest.mark.parametrize(("version", "steps"), [(4, 3), (plan_version.LATEST, 2)])
+def test_stored_job_keeps_its_steps_for_overlapping_scans(version, steps):
+    with plan_version.recorded_in({plan_version.KEY: version}):
+        users = Dataset.read("scan:user:1", "scan:user:")
+        assert len(users.map(str).union(users.map(repr)).to_job().steps) == steps
+
+
 # Pipes -------------------------------------------------------------------------------------------
 
 
