@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from mapreduce.api import Mapper, Pair
 from mapreduce.data import formats, inputs
 from mapreduce.data.formats import Batch, ReadFormat, table_reader
+from mapreduce.data.formats.pickled import WritePickle
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.data.inputs import Reader, Slice, Split
 from mapreduce.data.inputs.mixed_formats import MixCheck
@@ -44,11 +45,12 @@ def map_split(task: AttemptContext) -> Iterator[Pair]:
 
 
 def _may_compare_records(task: AttemptContext, mapper: Any) -> bool:
-    """Return whether a `Job` uses its records as Python objects, instead of only copying them."""
+    """Return whether a `Job` uses its records as Python objects, or pickles them for later use."""
     if isinstance(mapper, ExecutableTask) or calling.maps_tables(mapper):
         return False
     is_default = not task.input.mapper and task.step.mapper in (None, Mapper)
-    return not (is_default and task.subjob.is_last_step and not task.subjob.reducers)
+    only_copies = is_default and task.subjob.is_last_step and not task.subjob.reducers
+    return not only_copies or isinstance(formats.writing(task.subjob.output_format), WritePickle)
 
 
 def _without_csv(task: AttemptContext, batches: Iterator[Batch], reason: str) -> Iterator[Batch]:

@@ -566,7 +566,11 @@ def test_time_strings_that_sort_unlike_their_times_reach_no_job(tmp_path):
     for steps in [Step(reducer=max)], [Step(reducers=0), Step(mapper=lambda row: [(1, row)])]:
         with pytest.raises(JobError, match="column 'Took' as strings"):
             Job("later", input_format="parquet", steps=steps).run(path, **INLINE)
-    assert len(Job("copy", input_format="parquet", reducers=0).run(path, **INLINE)) == 2
+    with pytest.raises(JobError, match="column 'Took' as strings"):
+        Job("pickled", input_format="parquet").run(path, **INLINE)
+    copy = Job("copy", input_format="parquet", output_format="parquet:keys=no")
+    copy.run(path, output=tmp_path / "copy", **INLINE)
+    assert pq.read_table(tmp_path / "copy")["Took"] == DURATIONS["Took"]
 
 
 @pytest.mark.parametrize(
