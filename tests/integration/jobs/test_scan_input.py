@@ -188,6 +188,13 @@ def test_streaming_program_never_receives_a_pair_as_several_lines(cluster, role,
         cluster.store.delete(f"odd:{key}")
 
 
+def test_streaming_mapper_never_receives_a_part_of_a_key_as_the_value(cluster):
+    cluster.store.put("tab:a\tb", b"1")
+    job = Job("values", mapper=Executable("cut -f2"), max_attempts=1)
+    with pytest.raises(JobFailed, match="contains the separator"):
+        job.run("scan:tab:", cluster=cluster)
+
+
 def test_streaming_program_receives_a_final_newline_once_or_the_whole_value(cluster):
     cluster.store.multi_put({"text:1": b"one\n", "text:2": b"one\ntwo\n"})
     submit(cluster, "--mapper", "cat", "--reducers", "0", "scan:text:1", "-o", "/line")

@@ -116,7 +116,8 @@ def _single_line(key: Any, value: Any, separator: bytes) -> bytes:
     if rest not in (b"", b"\n"):
         raise JobError(
             f"the pair with the key {key!r:.80} has a newline inside, so a program would read it "
-            "as several pairs: encode the pair in a Python mapper first, as with json.dumps"
+            "as several pairs: in a Python mapper, emit a pair for each line, or encode the pair, "
+            "as with json.dumps"
         )
     return line + b"\n"
 

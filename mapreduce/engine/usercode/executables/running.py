@@ -24,7 +24,7 @@ from mapreduce.engine.usercode.executables.environment import (
 )
 from mapreduce.engine.usercode.executables.piping import Ended, piped, started
 from mapreduce.engine.usercode.executables.stderr import StderrParser
-from mapreduce.errors import ProgramFailed
+from mapreduce.errors import JobError, ProgramFailed
 
 Role = Literal["mapper", "reducer", "combiner"]
 
@@ -57,7 +57,7 @@ class ExecutableTask:
         """
         with_keys = are_pairs or self._command.reads_keys
         if slices and slices[0].source == "scan":
-            batches = map(_one_per_sibling, batches)
+            batches = map(self._scanned, batches)
         return self._pairs("mapper", self._mapped(batches, slices, with_keys))
 
     def run_reducer(self, groups: Iterable[Group], counters: Counter[str]) -> LinePairs:
@@ -67,6 +67,20 @@ class ExecutableTask:
     def run_combiner(self, groups: Iterable[Group]) -> LinePairs:
         """Run the program as a combiner over the buffered pairs of a map task."""
         return self._pairs("combiner", self._run(self._input(groups, Counter())))
+
+    def _scanned(self, batch: Batch) -> Batch:
+        """Return a scan's batch with a record for each sibling. Refuse keys that would be split."""
+        separator = self._command.input_separator
+        records: list[Pair] = []
+        for key, values in batch.pairs:
+            if separator in key.encode() and not self._command.whole_files:
+                raise JobError(
+                    f"the key {key!r:.80} contains the separator {separator.decode()!r}, so the "
+                    "program would take a part of it for the value: use a Python mapper"
+                )
+            siblings = values if isinstance(values, tuple) else (values,)
+            records += [(key, value) for value in siblings]
+        return Batch(records)
 
     def _input(self, groups: Iterable[Group], counters: Counter[str]) -> Iterator[bytes]:
         separator = self._command.input_separator
@@ -190,16 +204,6 @@ class ExecutableTask:
     @property
     def _description(self) -> str:
         return f"the {self._role} {self._command.name!r}"
-
-
-def _one_per_sibling(batch: Batch) -> Batch:
-    """Replace each scanned record that has a tuple of values by a record for each value."""
-    records = [
-        (key, value)
-        for key, values in batch.pairs
-        for value in (values if isinstance(values, tuple) else (values,))
-    ]
-    return Batch(records)
 
 
 def _records(batches: Iterator[Batch]) -> Iterator[Pair]:
