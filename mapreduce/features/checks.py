@@ -60,19 +60,26 @@ def check_scans(spec: JobSpec) -> None:
 
 
 def check_key_overlap(spec: JobSpec) -> None:
-    """Raise `JobError` if a `keys:` output can share keys with an input, also before `persist`."""
+    """Raise `JobError` if a `keys:` output can share keys with an input."""
+    if path := overlapping_key_input(spec):
+        raise JobError(
+            f"the input {path} overlaps the output {spec.output}, so the job could overwrite "
+            "newer values and drop their time to live: use prefixes that don't overlap, or "
+            "change the keys as in docs/guides/applications.md#change-keys-in-place"
+        )
+
+
+def overlapping_key_input(spec: JobSpec) -> str | None:
+    """Return an input that can share keys with a `keys:` output, also one before `persist`."""
     if not spec.output.startswith(KEYS):
-        return
+        return None
     written = spec.output.removeprefix(KEYS)
     paths = [each.path for each in spec.inputs if each.path.startswith((KEYS, *SCANS))]
     for path in (*paths, *spec.earlier_key_inputs):
         read = path.partition(":")[2]
         if read.startswith(written) or written.startswith(read):
-            raise JobError(
-                f"the input {path} overlaps the output {spec.output}, so the job could overwrite "
-                "newer values and drop their time to live: use prefixes that don't overlap, or "
-                "change the keys as in docs/guides/applications.md#change-keys-in-place"
-            )
+            return path
+    return None
 
 
 def check_requests(spec: JobSpec, capacities: Mapping[str, Capacity], remedy: str) -> None:

@@ -6,6 +6,7 @@ from mapreduce.data.outputs.keys_commit import KeysCommit
 from mapreduce.engine.plan.notes import DELETED, Note
 from mapreduce.engine.plan.reject_limit import REJECTED_COUNTER
 from mapreduce.engine.runs.run import Run
+from mapreduce.features.checks import overlapping_key_input
 
 
 class KeyWriter:
@@ -59,6 +60,9 @@ class KeyWriter:
 
     def _reason_to_keep_stale(self) -> str:
         """Return why a key without a result may still be wanted, or "" if it is certainly stale."""
+        # Such a job can't start, but an earlier release may have begun its commit.
+        if path := overlapping_key_input(self._run.spec):
+            return f"it overlaps the input {path}"
         counters = self._run.counters()
         if any(count for name, count in counters.items() if name.startswith(REJECTED_COUNTER)):
             return "the job rejected some items"

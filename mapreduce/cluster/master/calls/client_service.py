@@ -31,7 +31,13 @@ from mapreduce.engine.runs.procedures import carry_out
 from mapreduce.engine.runs.run import Run
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import JobError
-from mapreduce.features.checks import can_load, check_python, check_requests, request_warnings
+from mapreduce.features.checks import (
+    can_load,
+    check_key_overlap,
+    check_python,
+    check_requests,
+    request_warnings,
+)
 from mapreduce.features.reuse import preview
 
 login: ContextVar[str] = ContextVar("login", default="")
@@ -300,6 +306,7 @@ class ClientService(Control):
         """Describe what `run_job_with` would reuse and run, in the form of `preview_job`."""
         self._check_paths(self._owned_record(name))
         spec, code = self._blocking(records.read_spec, self._store, name)
+        check_key_overlap(spec)
         return self._preview(records.with_reuse(spec, reuse_options), code)
 
     def _preview(self, spec: JobSpec, code: bytes) -> dict[str, list[str]]:

@@ -2,6 +2,7 @@
 
 import io
 import re
+from types import SimpleNamespace
 
 import pytest
 
@@ -12,6 +13,7 @@ from dynamo.net.server import permissions
 from dynamo.store import MemoryStore
 from mapreduce import Dataset, Job
 from mapreduce.cluster import records
+from mapreduce.cluster.master.key_writer import KeyWriter
 from mapreduce.data.outputs import keys
 from mapreduce.engine.scheduling.events import AttemptId, JobState
 from mapreduce.errors import BadRecord, JobError
@@ -248,7 +250,19 @@ def test_stored_job_that_rewrites_its_input_keys_does_not_start(store, tmp_path)
         store.multi_put(records.description(job_spec(output=OUTPUT, inputs=["keys:n:"]), SOURCE))
         with pytest.raises(JobError, match="overlaps the output"):
             term.requests.run_job("wc")
+        with pytest.raises(JobError, match="overlaps the output"):
+            term.requests.preview_run("wc", [])
     assert written(store) == {"n:a": (b"kept",)}
+
+
+def test_resumed_commit_of_an_earlier_release_deletes_no_keys_of_its_input(store):
+    store.put("n:input", b"kept")
+    spec = job_spec(output=OUTPUT, overwrite=True, earlier_key_inputs=("scan:n:",))
+    parts = [part_of(store, "r", [("a", 1)])]
+    writer = KeyWriter(store, SimpleNamespace(id="r", spec=spec, visible=parts, driver_notes=[]))
+    while not writer.step():
+        pass
+    assert written(store) == {"n:a": (b"1",), "n:input": (b"kept",)}
 
 
 def test_keys_output_stores_large_bytes_strings_and_json_values():
