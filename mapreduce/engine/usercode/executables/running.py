@@ -76,7 +76,8 @@ class ExecutableTask:
             if separator in key.encode() and not self._command.whole_files:
                 raise JobError(
                     f"the key {key!r:.80} contains the separator {separator.decode()!r}, so the "
-                    "program would take a part of it for the value: use a Python mapper"
+                    "program would take a part of it for the value: encode the key in a Python "
+                    "mapper first, as with json.dumps"
                 )
             siblings = values if isinstance(values, tuple) else (values,)
             records += [(key, value) for value in siblings]
