@@ -65,7 +65,7 @@ def follow(store: Store, ask: Callable[[], JobRecord], task: str | None = None) 
 
 
 class _ChangingLogs:
-    """Reads a run's logs repeatedly, skipping the logs that are known to be complete."""
+    """Reads a run's logs repeatedly. Until the run ends, it skips the logs that seem complete."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -80,6 +80,8 @@ class _ChangingLogs:
         self._running = now_running
         # A full list omits attempts, and a new leader's list is empty until workers report.
         knows_all_running = 0 < len(record.tasks) < TASKS_LIMIT
+        if record.state.ended or record.run != run:
+            self._complete.clear()  # a slow store may have received a log's end much later
         keys = [key for key in keys if key not in self._complete]
         for key, log in zip(keys, read_keys(self._store, run, keys), strict=True):
             before = self._texts.get(key, "")
@@ -87,9 +89,7 @@ class _ChangingLogs:
                 # A log is stored shortly after its attempt ends, so it is considered complete
                 # only once it has stopped changing.
                 self._complete.add(key)
-                self._texts.pop(key, None)
-            else:
-                self._texts[key] = log.text
+            self._texts[key] = log.text
             yield log, before
 
 

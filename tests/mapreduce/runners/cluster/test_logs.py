@@ -74,7 +74,7 @@ def test_new_lines_are_found_in_a_log_whose_start_was_truncated(before, now, new
     assert logs.news(before, now) == new
 
 
-@pytest.mark.parametrize("listed", [0, TASKS_LIMIT])
+@pytest.mark.parametrize("listed", [0, 1, TASKS_LIMIT])
 def test_follow_shows_late_lines_of_an_attempt_that_the_record_omits(monkeypatch, listed):
     monkeypatch.setattr(logs, "POLL_S", 0)
     store = MemoryStore()
