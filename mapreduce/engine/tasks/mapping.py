@@ -30,27 +30,30 @@ def map_split(task: AttemptContext) -> Iterator[Pair]:
     """Return the mapper's output for the task's split. Reading and mapping happen lazily."""
     mapper = make_mapper(task)
     own = calling.own_method(mapper)
-    if own is not None and not task.input.has_old_rules:
+    has_new_rules = not task.input.has_old_rules
+    if own is not None and has_new_rules:
         partition_values.check(task.map_task.split.slices, own)
     # Skipping bad records and `limit` both count and display whole records, so the reader
     # must not drop fields or rows.
     needs_rows = task.selection.may_leave_out or task.map_task.limit is not None
     wanted = None if own is None or needs_rows else own.wanted
-    records = _read_selected(task, wanted, as_tables=calling.maps_tables(mapper))
+    as_tables = calling.maps_tables(mapper)
+    records = _read_selected(task, wanted, as_tables=as_tables)
     if own is not None and own.csv_refusal:
         records = _without_csv(task, records, own.csv_refusal)
-    if own is None and not task.input.has_old_rules and _may_compare_records(task, mapper):
+    takes_objects = own is None and not as_tables and not isinstance(mapper, ExecutableTask)
+    if takes_objects and has_new_rules and _may_compare_records(task):
         records = unordered_times.checked(records)
     return call_mapper(task, mapper, records, task.map_task.split)
 
 
-def _may_compare_records(task: AttemptContext, mapper: Any) -> bool:
-    """Return whether a `Job` uses its records as Python objects, or pickles them for later use."""
-    if isinstance(mapper, ExecutableTask) or calling.maps_tables(mapper):
-        return False
-    is_default = not task.input.mapper and task.step.mapper in (None, Mapper)
-    only_copies = is_default and task.subjob.is_last_step and not task.subjob.reducers
-    return not only_copies or isinstance(formats.writing(task.subjob.output_format), WritePickle)
+def _may_compare_records(task: AttemptContext) -> bool:
+    """Return whether a `Job` passes its records to any code, or pickles them for a later job."""
+    subjob = task.subjob
+    if subjob.reducers or not subjob.is_last_step:
+        return True
+    has_mapper = bool(task.input.mapper) or task.step.mapper not in (None, Mapper)
+    return has_mapper or isinstance(formats.writing(subjob.output_format), WritePickle)
 
 
 def _without_csv(task: AttemptContext, batches: Iterator[Batch], reason: str) -> Iterator[Batch]:
@@ -96,7 +99,8 @@ def read_batches(
 
     Sets `context.input` to the current file. With `as_tables` each batch is a `TableBatch`.
     """
-    input_format = task.input.format
+    input_spec = task.input
+    input_format = input_spec.format
     wanted = wanted and wanted._replace(note=task.context._engine.reasons_for_rows.update)
     whole = task.map_task.split
     if wanted and wanted.as_tables:
@@ -126,7 +130,7 @@ def read_batches(
             read_file = (
                 table_reader(read_format) if as_tables else _choose_reader(read_format, wanted)
             )
-        mix = MixCheck(task.input, archive=part.path)
+        mix = MixCheck(input_spec, archive=part.path)
         for file, file_reader in inputs.files_of(part, reader, read_format, folder):
             task.context.input = file.path
             for batch in read_file(file, file_reader):
