@@ -24,7 +24,9 @@ class Printed:
         self._steps = steps
         self._rest = rest
         self._known: dict[tuple[str, str], str] = {}
-        """The output seen so far, by (task, attempt number). "" means the task's last attempt."""
+        """The output that needs no showing, by (step, attempt)."""
+        self._latest: dict[str, str] = {}
+        """For each task, the output of the attempt that was shown last."""
         self._lines: Counter[str] = Counter()
         """The number of lines shown for each task. The key "" holds the total."""
         self._first_to_reject: dict[str, str] = {}
@@ -41,17 +43,19 @@ class Printed:
         `output` is everything that the attempt has printed, or the tail of it. If a retry of the
         task prints the same lines, they are not shown again.
         """
-        task, _, number = attempt.partition(".")
+        task = attempt.partition(".")[0]
         if self._steps > 1:
             task = f"{step.partition('.')[0]}/{task}"
         if self.is_full or self._lines[task] > TASK_LINES:
             return
         if not has_ended:
             output = output[: output.rfind("\n") + 1]
-        before = self._known.get((task, number), self._known.get((task, ""), ""))
+        before = self._known.get((step, attempt), self._latest.get(task, ""))
         if not before.startswith(output):
-            self._known[task, number] = self._known[task, ""] = output
+            self._known[step, attempt] = self._latest[task] = output
             self._show_lines(task, news(before, output).removesuffix("\n").split("\n"))
+        elif output:
+            self._known[step, attempt] = before
 
     def _show_lines(self, task: str, lines: list[str]) -> None:
         for line in lines:

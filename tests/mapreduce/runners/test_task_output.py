@@ -41,6 +41,20 @@ def test_lines_repeated_by_a_second_attempt_are_not_shown_again(capsys):
     assert shown(capsys) == ["2/map-00003: three"]
 
 
+@pytest.mark.parametrize(
+    "attempts",
+    [
+        [("1", 1, "refused\n"), ("1", 2, "refused\n"), ("1", 3, "done\n")],
+        [("1.sample", 1, "refused\n"), ("1", 1, "done\n")],
+    ],
+)
+def test_logs_that_are_read_again_are_not_shown_again(capsys, attempts):
+    lines = Printed(1, "")
+    for step, number, output in 2 * attempts:
+        lines.show(step, f"map-00000.{number}", output, has_ended=True)
+    assert shown(capsys) == ["map-00000: refused", "map-00000: done"]
+
+
 def test_printed_lines_are_limited_per_task_and_per_job(capsys, monkeypatch):
     monkeypatch.setattr(task_output, "JOB_LINES", task_output.TASK_LINES + 3)
     lines = Printed(1, "see `mapreduce logs wc`")
