@@ -77,7 +77,7 @@ class ExecutableTask:
                 raise JobError(
                     f"the key {key!r:.80} contains the separator {separator.decode()!r}, so the "
                     "program would take a part of it for the value: encode the key in a Python "
-                    "mapper first, as with json.dumps"
+                    "mapper first, as with key.encode().hex()"
                 )
             siblings = values if isinstance(values, tuple) else (values,)
             records += [(key, value) for value in siblings]
