@@ -47,10 +47,10 @@ on. If no release has had the current number yet, keep the number and add `--unr
 import re
 from collections.abc import Iterable, Mapping
 
-VERSION = "0.9.0"
+VERSION = "0.10.0.dev0"
 """This release's version. pyproject.toml reads it from here."""
 
-PROTOCOLS = {"client": 14, "node": 14, "job": 21, "worker": 21}
+PROTOCOLS = {"client": 14, "node": 14, "job": 22, "worker": 22}
 """The current number of each protocol."""
 
 # The protocols that each kind of connection needs.

@@ -23,6 +23,7 @@ V0_5 = "9255173c"
 V0_6 = "1f144dd9"
 V0_7 = "28189826"
 V0_8 = "6f5f7bf9"
+V0_9 = "34fa2dca"
 VERSIONS = {
     "50c592d7": "0.1.0",
     V0_1: "0.1.0",
@@ -33,6 +34,7 @@ VERSIONS = {
     V0_6: "0.6.0",
     V0_7: "0.7.0",
     V0_8: "0.8.0",
+    V0_9: "0.9.0",
 }
 """The releases that tests run, by commit. All of them have backups and datasets."""
 LATEST = list(VERSIONS)[-1]

@@ -32,7 +32,7 @@ OLD_JOBS = Path(__file__).with_name("old_jobs.py")
 
 
 @pytest.fixture(
-    params=first([releases.V0_8], in_ci=1),
+    params=first([releases.V0_9, releases.V0_8], in_ci=1),
     ids=releases.VERSIONS.get,
 )
 def old(request, tmp_path, tmp_path_factory, monkeypatch):

@@ -31,6 +31,7 @@ from mapreduce.dataset.base.operations import Operation
 from mapreduce.runners.local import inline
 
 # Each key is the `Dataset` method or the minimum version that its pipelines require.
+# A version with "only" has pipelines that the next release refuses.
 # A line that evaluates to a dataset is run with `collect`.
 ACTIONS = {
     "map": """
@@ -134,18 +135,35 @@ ACTIONS = {
     """,
     "0.8.0": """
         rows.split([0.5, 0.5], key="cents")[0]
-        Dataset.read("sales.csv").split([0.5, 0.5], key="cents")[0]
         Dataset.read("export.csv")
         Dataset.read("export.csv").max("price", **HERE)
         Dataset.read("export.csv", infer_types=True)
-        Dataset.read("export.csv", types={"stock": float}, on_error="reject")
-        Dataset.read("export.csv", columns=["price", "absent"])
-        Dataset.read("paths.tsv")
         Dataset.read("tree/*")
-        Dataset.read("mixed")
         spelled.write("spelled", format="parquet", partition_by=["code", "day", "open"], **HERE)
         Dataset.read("spelled")
         Dataset.read("foreign")
+    """,
+    "0.8.0 only": """
+        Dataset.read("export.csv", types={"stock": float}, on_error="reject")
+        Dataset.read("sales.csv").split([0.5, 0.5], key="cents")[0]
+        Dataset.read("export.csv", columns=["price", "absent"])
+        Dataset.read("paths.tsv")
+        Dataset.read("mixed")
+    """,
+    "0.9.0": """
+        Dataset.read("notations.csv")
+        Dataset.read("notations.tsv")
+        Dataset.read("odd.csv")
+        Dataset.read("odd.csv").count_by("version")
+        Dataset.read("odd.csv").filter("version > 4").sort("size")
+        Dataset.read("odd.csv").write("copied", format="csv", **HERE)
+        prices.map(same).write("respelled", format="csv", **HERE)
+        prices.filter(bool).sort("shop").map(same).write("late", format="csv", **HERE)
+        Dataset.read("sales.csv", columns=["shop"]).limit(1)
+        Dataset.read("nanoseconds.parquet")
+        Dataset.read("nanoseconds.parquet").map(same).sort("at")
+        Dataset.read("site")
+        Dataset.read("site/[^_]*/*.txt")
     """,
 }
 OF_EARLIER_RELEASES = {"Keys", "Schemas"}
@@ -160,6 +178,15 @@ FILES = {
     "mixed/README.txt": "about the table\n",
     "mixed/table.csv": "shop\na\n",
     "foreign/day=2024-05-01/open=true/data.csv": "shop\na\n",
+    "prices.csv": "shop,price\nb,1.10\na,2.50\n",
+    "notations.csv": "price;stock\n9,5;1.500\n2,25;2.750\n",
+    "notations.tsv": "price\tcounts\n9.5\t10,20\n2.25\t10,2\n",
+    "odd.csv": "size,note,version,change\n"
+    + "9.5,,3.1,-2.5\n" * 10
+    + "12,,3.10,+15000.20\nlarge,,3.2,1\n",
+    "site/_posts/post.txt": "in a hidden folder\n",
+    "site/pages/page.txt": "in a folder\n",
+    "site/^notes/note.txt": "in a folder with a caret\n",
 }
 """Files that later releases read differently, except in stored jobs."""
 
@@ -218,6 +245,9 @@ def sources():
     Path("book.txt").write_text("to be or not to be\nthat is it\n")
     FRAME.to_csv("sales.csv", index=False)
     FRAME.to_parquet("sales.parquet")
+    pandas.DataFrame({"at": pandas.to_datetime([2, 1], unit="ns")}).to_parquet(
+        "nanoseconds.parquet"
+    )
     for name, content in FILES.items():
         Path(name).parent.mkdir(parents=True, exist_ok=True)
         Path(name).write_text(content)
@@ -228,6 +258,7 @@ def sources():
         "names": Dataset.from_items([("a", "Ann"), ("c", "Cy")]),
         "rows": Dataset.from_items(FRAME.to_dict("records"), per_task=2),
         "shops": Dataset.from_items([{"shop": "a", "town": "Oslo"}, {"shop": "c", "town": "Rome"}]),
+        "prices": Dataset.read("prices.csv"),
         "table": Dataset.read("sales.parquet"),
         "spelled": Dataset.from_items(
             [{"code": "7", "day": date(2024, 5, 1), "open": True, "n": 1}]
@@ -299,7 +330,9 @@ def unrecorded(kind, names):
 def is_met(need):
     if need.isidentifier():
         return hasattr(Dataset, need)
-    return Version(metadata.version("dynamo-mapreduce")) >= Version(need)
+    installed = Version(metadata.version("dynamo-mapreduce"))
+    version, _, only = need.partition(" ")
+    return installed == Version(version) if only else installed >= Version(version)
 
 
 if __name__ == "__main__":
