@@ -201,6 +201,7 @@ def test_ls_paginates_with_limit_and_after(dynamo: Dynamo, store: MemoryStore) -
 # Uploading and downloading files -----------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_file_round_trips_through_put_and_get(dynamo: Dynamo, tmp_path: Path) -> None:
     data = b"line\n" * 500_000
     (tmp_path / "a.txt").write_bytes(data)

@@ -152,6 +152,7 @@ def test_removing_a_job_keeps_the_files_beside_its_side_files_and_steps(store):
     assert list(store.list("")) == sorted(foreign)
 
 
+@pytest.mark.slow
 def test_commit_keeps_the_temporary_files_of_hadoop(caplog):
     caplog.set_level("INFO", "mapreduce.outputs")
     create("out/_temporary/0/attempt_1/part-00000", "out/_temporary/map-00000.1-0a1b2c3d")
@@ -188,6 +189,7 @@ def test_creating_keys_keeps_the_rules_in_gitignore():
     assert Path("keys/.gitignore").read_text() == "mine\n*\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("output", ["{}/out", "local://{}/out"])
 def test_commit_keeps_a_part_that_appeared_during_the_job(tmp_path, output):
     def intrude(word):
@@ -224,6 +226,7 @@ def test_piece_cleanups_keep_application_keys(store, reported):
     assert sorted(reported()) == [f"piece:{kind}:rook" for kind in kinds]
 
 
+@pytest.mark.slow
 def test_local_jobs_keep_the_files_beside_their_temporary_folders(tmp_path, monkeypatch):
     foreign = ["mapreduce-out-mine/part-00000", "out/_backup-mine/part-00000"]
     create(*foreign)

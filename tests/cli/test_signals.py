@@ -22,6 +22,8 @@ from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.runners.cluster import transfers
 from tests.support.waiting import DEADLINE_S, wait_until
 
+pytestmark = pytest.mark.slow
+
 JOB = """
 import time
 from mapreduce import Mapper
@@ -64,10 +66,7 @@ def wait_for_task(folder: Path) -> None:
     wait_until(lambda: list(folder.glob("out/_temporary/*/*")), "a task that writes")
 
 
-@pytest.mark.parametrize(
-    "number",
-    [signal.SIGINT, *(pytest.param(n, marks=pytest.mark.slow) for n in shutdown.SIGNALS[1:])],
-)
+@pytest.mark.parametrize("number", shutdown.SIGNALS)
 def test_job_stopped_by_a_signal_cleans_up_and_can_run_again(
     tmp_path: Path, start, number: int
 ) -> None:
@@ -107,7 +106,6 @@ def test_closing_the_terminal_stops_a_job_and_removes_its_files(tmp_path: Path, 
     assert list((tmp_path / "tmp").iterdir()) == []
 
 
-@pytest.mark.slow
 def test_job_under_nohup_survives_sighup(tmp_path: Path, start) -> None:
     running = start(
         *job(seconds=1), preexec_fn=lambda: signal.signal(signal.SIGHUP, signal.SIG_IGN)

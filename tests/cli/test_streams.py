@@ -9,6 +9,8 @@ import pytest
 
 from tests.support.waiting import DEADLINE_S
 
+pytestmark = pytest.mark.slow
+
 SIZE = 2 << 20  # more than a pipe holds
 PROGRAM = """
 import resource, signal, sys, click

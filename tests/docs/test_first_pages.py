@@ -87,6 +87,7 @@ def run_page(page: str, checkout: Path) -> Path:
     return shell.folder
 
 
+@pytest.mark.slow
 def test_the_readme_works_from_top_to_bottom(checkout: Path) -> None:
     assert list(run_page("README.md", checkout).glob("book/part-*"))
 

@@ -50,12 +50,14 @@ def links(page: Path) -> list[str]:
     return re.findall(r"\]\((?!\w+:)([^)\s]+)\)", prose(page))
 
 
+@pytest.mark.slow
 def test_links_lead_to_a_file_and_a_heading() -> None:
     found = [(page, target) for page in PAGES for target in links(page)]
     assert len(found) > 300
     assert [(name_of(page), to) for page, to in found if not leads_somewhere(page, to)] == []
 
 
+@pytest.mark.slow
 def test_manual_pages_mentioned_in_code_and_messages_exist() -> None:
     texts = [path for path in FILES if path.suffix in (".py", ".ini", ".html", ".toml", ".yml")]
     found = [
@@ -115,6 +117,7 @@ def names_a_file(page: Path, name: str) -> bool:
     return is_folder and (page in ABOUT_THE_CODE or name.split("/")[0] in FOLDERS)
 
 
+@pytest.mark.slow
 def test_files_and_folders_mentioned_in_the_manual_exist() -> None:
     """A page may leave out the beginning of a path."""
     paths = "\n".join(f"/{name_of(path)}/" for path in FILES)
@@ -176,6 +179,7 @@ def is_dead(name: str, *, is_about_the_code: bool) -> bool:
     return bool(rest and modules) and not any(rest[0] in defined_in(module) for module in modules)
 
 
+@pytest.mark.slow
 def test_identifiers_mentioned_in_the_manual_exist() -> None:
     found = [
         (page, name[1])

@@ -3,6 +3,8 @@
 import re
 import tomllib
 
+import pytest
+
 from mapreduce import Dataset
 from tests.support.manual import SOURCES, text_of
 from tests.support.paths import ROOT
@@ -38,6 +40,7 @@ def test_reference_lists_every_package_extra() -> None:
     assert listed("installation.md", "Extras") == set(project["optional-dependencies"])
 
 
+@pytest.mark.slow
 def test_reference_lists_every_environment_variable() -> None:
     code = "\n".join(map(text_of, SOURCES))
     ours = re.findall(r'"((?:DYNAMO|MAPREDUCE)_[A-Z_]+)"', code)

@@ -84,6 +84,7 @@ def test_portrait_without_a_face_is_an_error(folder: Path) -> None:
         recognize.job(str(rocket)).run(folder / "photo-000.jpg", runner="inline")
 
 
+@pytest.mark.slow
 def test_the_same_seed_gives_the_same_photos() -> None:
     one, same = (next(photos.photos(1, seed)).image for seed in (1, 1))
     assert (one == same).all()

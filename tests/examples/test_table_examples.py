@@ -104,6 +104,7 @@ def test_join_example_matches_a_nested_loop_join(tmp_path: Path, runner: str) ->
 # Matrices ----------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_sparse_matrix_product_matches_the_dense_product(tmp_path: Path) -> None:
     chance = random.Random(11)
 
@@ -134,6 +135,7 @@ def test_sparse_matrix_product_matches_the_dense_product(tmp_path: Path) -> None
 # Logs --------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_log_analysis_totals_requests_by_page_and_hour_and_separates_bad_lines(
     tmp_path: Path,
 ) -> None:

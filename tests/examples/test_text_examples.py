@@ -11,6 +11,8 @@ import pytest
 
 from tests.examples.running import run
 
+pytestmark = pytest.mark.slow
+
 BOOKS = 3
 
 
@@ -77,7 +79,6 @@ def test_grep_replaces_invalid_utf_8_bytes(tmp_path: Path) -> None:
     assert ran.lines == [f"{path}:0\tfine", f"{path}:5\tnot \ufffd fine"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("runner", "descending"), [("inline", "no"), ("inline", "yes"), ("local", "no")]
 )
@@ -126,7 +127,6 @@ def test_ngrams_example_counts_ngrams_and_omits_rare_ngrams(
     assert ran.counters.get("n-grams left out", 0) == len(counts) - len(expected)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_next_word_lists_the_most_frequent_followers_of_each_word(
     books: Path, tmp_path: Path, runner: str
@@ -150,7 +150,6 @@ def test_next_word_lists_the_most_frequent_followers_of_each_word(
     assert len(rows) == sum(map(len, expected.values()))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("k", [1, 10, 10_000])
 def test_top_k_outputs_the_most_frequent_words_in_order(
     books: Path, tmp_path: Path, k: int

@@ -55,6 +55,7 @@ def test_too_deep_too_long_or_invalid_values_raise_corrupt_block(data):
         _core.decoded(data, 1)
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(RANKED, VALUES), min_size=1, max_size=5), EDITS, st.booleans())
 def test_damaged_blocks_are_read_or_raise_corrupt_block(pairs, edits, joins_groups):
     buffer = _core.Buffer(Ordering(group_key=first_part))

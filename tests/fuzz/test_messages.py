@@ -34,6 +34,8 @@ from mapreduce.cluster.master.calls import plain_spec
 from mapreduce.cluster.messages import VERSION, decode_report
 from tests.dynamo.protocol.bench import SETTINGS, Bench, ring_of
 
+pytestmark = pytest.mark.slow
+
 ANN = Caller("ann", Role.USER)
 NUMBERS = st.one_of(st.integers(-(1 << 63), (1 << 63) - 1), st.sampled_from([0, 1, 2, 3, -1]))
 TIMES = st.one_of(st.floats(), st.sampled_from([0.0, 1.0, -1.0]))
@@ -131,7 +133,6 @@ FIELDS = [
 ]
 
 
-@pytest.mark.slow
 @given(st.dictionaries(st.sampled_from(FIELDS) | st.text(max_size=5), PLAIN))
 def test_random_job_spec_is_parsed_or_raises_request_error(fields: dict[str, object]) -> None:
     try:

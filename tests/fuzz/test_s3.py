@@ -17,6 +17,8 @@ from dynamo.s3.call import Call, Running
 from dynamo.s3.errors import S3Error
 from dynamo.store import MemoryStore
 
+pytestmark = pytest.mark.slow
+
 NOW = 1_767_225_600
 CREDENTIAL = "key/20260101/here/s3/aws4_request"
 SIGNER = signatures.Signer(signatures.Claim("key", "scope", "", "", "", ""), "secret")
@@ -124,7 +126,6 @@ def store_with_upload():
     return store
 
 
-@pytest.mark.slow
 @given(st.data())
 def test_mutated_s3_request_succeeds_or_is_cleanly_rejected(data):
     for route in data.draw(st.permutations(routes.ROUTES))[:5]:

@@ -264,6 +264,7 @@ else:
 """)
 
 
+@pytest.mark.slow
 def test_source_creates_no_standard_thread_pool():
     paths = (path for top in ("cli", "dynamo", "mapreduce") for path in (ROOT / top).rglob("*.py"))
     assert [path for path in paths if "ThreadPoolExecutor(" in path.read_text("utf-8")] == []

@@ -44,6 +44,7 @@ def test_pickled_output_can_contain_an_object_of_a_moved_class():
     assert read("pickle:trust=yes", pickled._framed(stored)) == [(None, Partial(3))]
 
 
+@pytest.mark.slow
 def test_loggers_keep_the_names_that_users_configure():
     names = set()
     for path in (ROOT / "mapreduce").rglob("*.py"):

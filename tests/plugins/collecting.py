@@ -1,6 +1,7 @@
 """A pytest plugin that shortens the collection of tests, which every pytest process repeats."""
 
 import gc
+import re
 import sys
 from collections.abc import Generator
 from contextlib import suppress
@@ -11,6 +12,9 @@ from _pytest.assertion import rewrite
 
 from tests.support.paths import ROOT
 
+_NOT_QUICK = re.compile(rb"\npytestmark = (\[\s*)?pytest\.mark\.(slow|faults|systems|long)\b")
+"""Matches a module whose first mark keeps all its tests out of `make test`."""
+
 
 def is_quick(config: pytest.Config) -> bool:
     """Return whether this run leaves out the slow tests, as `make test` does."""
@@ -18,9 +22,9 @@ def is_quick(config: pytest.Config) -> bool:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Don't import a module in a quick run if all its tests are slow."""
+    """Don't import a module in a quick run if none of its tests is quick."""
     if is_quick(config) and collection_path.match("test_*.py"):
-        return b"\npytestmark = pytest.mark.slow\n" in collection_path.read_bytes() or None
+        return bool(_NOT_QUICK.search(collection_path.read_bytes())) or None
     return None
 
 

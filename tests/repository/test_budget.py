@@ -8,6 +8,8 @@ import pytest
 
 from tests.support.paths import ROOT
 
+pytestmark = pytest.mark.slow
+
 GUARANTEES = {
     "a store node dies",
     "a host or a zone is lost",
@@ -86,14 +88,12 @@ def test_every_core_guarantee_has_a_marked_test():
     assert set(guarantees_by_test().values()) == GUARANTEES
 
 
-@pytest.mark.slow
 def test_every_test_with_a_guarantee_mark_runs_in_ci():
     marked = guarantees_by_test()
     in_ci = collected(ROOT, "-m", "not long", *marked)
     assert {row.partition("[")[0] for row in in_ci} == set(marked)
 
 
-@pytest.mark.slow
 def test_max_cases_marks_only_excess_slow_cases_as_long(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
     monkeypatch.delenv("PYTEST_ADDOPTS", raising=False)
@@ -103,7 +103,6 @@ def test_max_cases_marks_only_excess_slow_cases_as_long(tmp_path, monkeypatch):
     assert names == ["rows[2]", "rows[4]", "rows[6]", "rows[7]", "dear"]
 
 
-@pytest.mark.slow
 def test_case_dropped_from_quick_tests_by_max_cases_still_runs_in_ci(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
     monkeypatch.delenv("PYTEST_ADDOPTS", raising=False)

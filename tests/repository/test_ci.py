@@ -29,6 +29,7 @@ def make_calls(ended):
     return re.findall(r"^make (?!install$)(.*)", ended.stdout, re.MULTILINE)
 
 
+@pytest.mark.slow
 def test_workflow_parts_cover_the_full_ci_run_and_the_long_tests(run):
     (matrix,) = re.findall(r" part: .*", (ROOT / ".github/workflows/ci.yml").read_text())
     of_parts = [one for part in re.findall(r'"(\w+)"', matrix) for one in make_calls(run(part))]

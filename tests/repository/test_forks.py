@@ -8,7 +8,10 @@ import sys
 
 import pytest
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="does not apply: no subreapers")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(sys.platform != "linux", reason="does not apply: no subreapers"),
+]
 
 AS_A_TASK = [sys.executable, "-P", "-c"]
 PRINT_STATE = """

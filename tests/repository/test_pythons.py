@@ -40,11 +40,13 @@ def choose(folder, with_wheels, compiler):
     return subprocess.run(command, env=variables, capture_output=True, text=True)
 
 
+@pytest.mark.slow
 def test_make_keeps_a_python_that_has_wheels_or_can_build_the_engine(tmp_path):
     assert choose(tmp_path, f"3.{MINOR}", "false").stdout == f"{sys.executable}\n"
     assert choose(tmp_path, f"3.{MINOR - 1}", "true").stdout == f"{sys.executable}\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("compiler", ["false", "not-installed"])
 def test_make_prints_the_command_that_installs_the_headers(tmp_path, compiler):
     ended = choose(tmp_path, f"3.{MINOR - 1}", compiler)

@@ -31,6 +31,7 @@ def run_workloads(store: MemoryStore, calls: Calls) -> None:
         program.end()
 
 
+@pytest.mark.slow
 def test_workloads_pass_on_a_correct_store_and_leave_no_keys() -> None:
     store, calls = MemoryStore(), Calls()
     run_workloads(store, calls)

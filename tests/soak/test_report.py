@@ -2,7 +2,11 @@
 
 import doctest
 
+import pytest
+
 from tests.soak import report
+
+pytestmark = pytest.mark.slow
 
 
 def test_soak_report_docstring_examples_pass() -> None:

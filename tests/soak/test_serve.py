@@ -8,8 +8,9 @@ import pytest
 
 from tests.soak.serve import greenlets
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 def test_greenlets_are_counted() -> None:
     before = greenlets()
     made = [gevent.spawn(gevent.sleep, 0) for _ in range(50)]

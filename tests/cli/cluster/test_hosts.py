@@ -137,6 +137,7 @@ def test_workers_option_sets_the_number_of_workers_until_down(tmp_path: Path) ->
         mapreduce(path, "down")
 
 
+@pytest.mark.slow
 def test_up_stops_its_new_servers_when_its_caller_disconnects(tmp_path: Path) -> None:
     path = two_hosts(tmp_path)  # n1 would wait for n2
     reading, writing = os.pipe()
@@ -268,6 +269,7 @@ def test_output_of_a_remote_bashrc_is_ignored(tmp_path: Path) -> None:
                 mapreduce(place / "cluster.ini", "down")
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("ssh"), reason="needs ssh")
 def test_ssh_connection_failure_names_the_host_and_the_reason(tmp_path: Path) -> None:
     (port,) = free_ports(1)

@@ -97,6 +97,7 @@ def test_three_workers_on_each_host_use_all_its_cores(monkeypatch: pytest.Monkey
         assert [worker.slots for worker in workers if worker.host == host] == [3, 3, 2]
 
 
+@pytest.mark.slow
 def test_init_requires_keys_for_remote_hosts_unless_the_network_is_trusted(
     folder: Path,
 ) -> None:

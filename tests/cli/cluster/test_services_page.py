@@ -118,6 +118,7 @@ def test_configuration_error_exits_with_the_status_that_prevents_a_restart(start
         assert start(command).wait(DEADLINE_S) == int(setting(unit, "RestartPreventExitStatus"))
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd-analyze")
 def test_systemd_units_pass_systemd_analyze(tmp_path: Path) -> None:
     for name, unit in units().items():

@@ -13,6 +13,8 @@ from dynamo.errors import RequestError
 from tests.cli.conftest import TEXT, Call, done, failed
 from tests.examples.running import EXAMPLES
 
+pytestmark = pytest.mark.slow
+
 SUM = (EXAMPLES / "streaming" / "sum.awk").read_text()
 WORDS = """#!/bin/sh
 # The first attempt at each task fails.
@@ -42,7 +44,6 @@ def run(*arguments: str) -> Result:
     return CliRunner().invoke(main, ["run", *arguments, "-o", "out", "--runner", "inline"])
 
 
-@pytest.mark.slow
 def test_executables_are_sent_to_a_cluster_with_the_files_in_their_arguments(
     mapreduce: Call, here: Path
 ) -> None:
@@ -71,7 +72,6 @@ def test_failed_executable_on_a_cluster_reports_its_exit_status_and_stderr(
     assert "no luck" in result.stdout
 
 
-@pytest.mark.slow
 def test_executable_job_runs_with_a_mapper_a_reducer_or_both(here: Path) -> None:
     for arguments, output in (
         (("--mapper", "tr a-z A-Z"), "TO BE OR\nNOT TO BE\n"),
@@ -84,7 +84,6 @@ def test_executable_job_runs_with_a_mapper_a_reducer_or_both(here: Path) -> None
         Path("out").rename(f"out-{len(list(Path().iterdir()))}")
 
 
-@pytest.mark.slow
 def test_separator_and_field_options_control_how_lines_are_split(here: Path) -> None:
     Path("book.txt").write_text("b.2.x\na.1.y\nb.1.z\na.2.v\n")
     fields = ("--field-separator", ".", "--key-fields", "2", "--partition-fields", "1")
@@ -100,7 +99,6 @@ def test_separator_and_field_options_control_how_lines_are_split(here: Path) -> 
     assert Path("out/part-00000").read_text() == "b\t2.x\na\t1.y\nb\t1.z\na\t2.v\n"
 
 
-@pytest.mark.slow
 def test_task_per_file_gives_each_file_its_own_map_task(here: Path) -> None:
     for lines in range(3):
         Path("stop", f"{lines}.txt").write_text("x\n" * lines)
@@ -125,7 +123,6 @@ def test_first_argument_is_the_source_unless_mapper_or_reducer_is_an_executable(
         is_source("wc.py", {"mapper": "Words", "reducer": "./sum.awk"})
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
@@ -174,7 +171,6 @@ def test_file_of_functions_and_non_executable_script_get_different_advice(
     failed(run(*options.split(), "book.txt"), 2, "chmod +x")
 
 
-@pytest.mark.slow
 def test_running_python_on_a_file_of_functions_fails_and_suggests_mapreduce_run(here: Path) -> None:
     Path("words.py").write_text(FUNCTIONS)
     result = run("--mapper", f"{sys.executable} -u words.py", "book.txt")

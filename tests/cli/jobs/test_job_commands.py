@@ -26,6 +26,8 @@ from tests.cli.jobs.job_sources import SLOW
 from tests.support.paths import ROOT
 from tests.support.waiting import DEADLINE_S, wait_until
 
+pytestmark = pytest.mark.slow
+
 WORDCOUNT = ROOT / "examples" / "wordcount.py"
 
 
@@ -55,7 +57,6 @@ def new_job(mapreduce: Call, name: str, source: Path = WORDCOUNT, *more: str) ->
 # Creating, running and ending jobs ---------------------------------------------------------------
 
 
-@pytest.mark.slow
 def test_job_is_created_run_listed_and_its_output_is_printed(
     mapreduce: Call, tmp_path: Path
 ) -> None:
@@ -229,7 +230,6 @@ def test_update_is_refused_for_a_job_submitted_from_python(
     done(mapreduce("rm", name, "--output"))
 
 
-@pytest.mark.slow
 def test_a_job_can_be_killed(mapreduce: Call, tmp_path: Path) -> None:
     source = tmp_path / "slow.py"
     source.write_text(SLOW)
@@ -242,7 +242,6 @@ def test_a_job_can_be_killed(mapreduce: Call, tmp_path: Path) -> None:
 
 
 @pytest.mark.max_cases(slow=1)
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("number", "exit_code"), [(signal.SIGINT, 1), (signal.SIGTERM, -signal.SIGTERM)]
 )
@@ -270,7 +269,6 @@ def test_signal_to_a_waiting_command_leaves_the_job_running(
         done(mapreduce("rm", "long", "--output"))
 
 
-@pytest.mark.slow
 def test_waiting_for_an_unstarted_job_suggests_run_job_and_keeps_waiting(mapreduce: Call) -> None:
     done(new_job(mapreduce, "forgotten", WORDCOUNT))
     command = [sys.executable, "-m", "dynamo.cli.mapreduce", "status", "forgotten", "--wait"]
@@ -283,7 +281,6 @@ def test_waiting_for_an_unstarted_job_suggests_run_job_and_keeps_waiting(mapredu
     assert waiting.returncode == 0
 
 
-@pytest.mark.slow
 def test_new_job_suggests_a_put_for_a_local_input(mapreduce: Call, tmp_path, monkeypatch) -> None:
     monkeypatch.chdir(tmp_path)
     Path("books").mkdir()
@@ -345,7 +342,6 @@ def test_commands_report_that_the_cluster_is_down(
     failed(call(dynamo_main, ["status"]), 1, "no answer from n1")
 
 
-@pytest.mark.slow
 def test_without_a_worker_a_job_does_not_start(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -369,7 +365,6 @@ def test_without_a_worker_a_job_does_not_start(
 # Invalid commands --------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
 def test_a_job_that_cannot_run_is_refused_before_anything_changes(
     mapreduce: Call, tmp_path: Path
 ) -> None:
@@ -418,7 +413,6 @@ def test_a_job_runs_without_a_cluster(tmp_path: Path) -> None:
     failed(CliRunner().invoke(main, [*arguments, "-o", str(tmp_path / "out")]), 2, "exists already")
 
 
-@pytest.mark.slow
 def test_a_local_job_that_cannot_run_is_refused(tmp_path: Path) -> None:
     (tmp_path / "failing.py").write_text(FAILING)
     (tmp_path / "book.txt").write_text(TEXT)
@@ -497,7 +491,6 @@ def beside(tmp_path: Path) -> Path:
     return tmp_path / "beside"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("source", ["job.py", "whole.py"])
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_modules_beside_a_job_file_are_available_to_tasks(
@@ -511,7 +504,6 @@ def test_modules_beside_a_job_file_are_available_to_tasks(
     assert not {"tools", "tools.words", "job"} & sys.modules.keys()
 
 
-@pytest.mark.slow
 def test_modules_beside_a_job_file_are_sent_to_the_cluster(mapreduce: Call, beside: Path) -> None:
     done(CliRunner().invoke(dynamo_main, ["put", str(beside / "book.txt"), "/beside/book.txt"]))
     paths = ("--input", "/beside", "--output", "/out/beside")
@@ -522,7 +514,6 @@ def test_modules_beside_a_job_file_are_sent_to_the_cluster(mapreduce: Call, besi
     assert done(mapreduce("output", "beside")).stdout == "be\t4\nto\t4\n"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "source",
     [

@@ -10,8 +10,9 @@ from mapreduce import Cluster, Dataset, Job
 from mapreduce.errors import JobError
 from tests.cli.conftest import done, failed
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 def test_jobs_are_selected_by_all_given_labels(mapreduce, config):
     def names(*labels):
         options = [word for label in labels for word in ("--label", label)]
@@ -39,7 +40,6 @@ def test_jobs_are_selected_by_all_given_labels(mapreduce, config):
         done(mapreduce("rm", "labelled", action, "--output", "--yes"))
 
 
-@pytest.mark.slow
 def test_changing_labels_does_not_prevent_task_reuse(tmp_path):
     (tmp_path / "in").write_text("to be\n")
     for day in numpy.array(["monday", "tuesday"]):

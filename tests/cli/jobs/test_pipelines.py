@@ -20,6 +20,8 @@ from mapreduce.dataset.plan import sizes
 from mapreduce.runners.local import inline
 from tests.cli.conftest import TEXT, Call
 
+pytestmark = pytest.mark.slow
+
 COUNTS = Counter(TEXT.split())
 WORDS = """
 from mapreduce import Dataset
@@ -80,7 +82,6 @@ def rows_in(folder: str, format: str) -> dict[str, int]:
     return {row["word"]: row["size"] for row in rows.to_pylist()}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_pipeline_uses_the_input_and_output_from_the_command_line(runner: str) -> None:
     run(f"words.py hamlet -o out --runner {runner}")
@@ -95,7 +96,6 @@ def test_formats_follow_the_file_extensions_unless_options_override_them() -> No
     assert list(map(json.loads, lines_in("out"))) == [['"to', 1], ['be"', 1]]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("format", ["parquet", "csv:header=word"])
 def test_job_function_builds_a_pipeline_from_command_line_parameters(format: str) -> None:
     options = f"--set least=3 --output-format {format} --partition-by size"
@@ -104,7 +104,6 @@ def test_job_function_builds_a_pipeline_from_command_line_parameters(format: str
     assert found == {word: len(word) for word in COUNTS if len(word) >= 3}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_small", [True, False])
 def test_join_strategy_is_fixed_when_the_job_is_described(
     is_small: bool, monkeypatch: pytest.MonkeyPatch
@@ -124,7 +123,6 @@ def reduce_tasks(folder: str) -> list[int]:
     return [(step.get("reduce") or {}).get("tasks", 0) for step in steps]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("inputs", "expected"), [("names", [0, 0]), ("names others", [1])])
 def test_join_broadcasts_command_line_inputs_only_if_they_are_small(
     inputs: str, expected: list[int], monkeypatch: pytest.MonkeyPatch
@@ -136,7 +134,6 @@ def test_join_broadcasts_command_line_inputs_only_if_they_are_small(
     assert (lines_in("out"), reduce_tasks("out")) == (MARKED, expected)
 
 
-@pytest.mark.slow
 def test_submit_uploads_inputs_named_in_the_job_file_and_broadcasts_a_small_input(
     mapreduce: Call,
 ) -> None:
@@ -153,7 +150,6 @@ def test_submit_uploads_inputs_named_in_the_job_file_and_broadcasts_a_small_inpu
     assert mapreduce("output", "looked_up").stdout.splitlines() == MARKED[:1]
 
 
-@pytest.mark.slow
 def test_new_job_uploads_inputs_named_in_the_job_file(mapreduce: Call) -> None:
     line = "new_job named joined.py --input /texts/hamlet --output /out/named"
     assert "no input 'names'" in mapreduce(*line.split()).output
@@ -163,7 +159,6 @@ def test_new_job_uploads_inputs_named_in_the_job_file(mapreduce: Call) -> None:
     assert mapreduce("output", "named").stdout.splitlines() == MARKED
 
 
-@pytest.mark.slow
 def test_small_join_input_in_the_store_is_broadcast(mapreduce: Call, config: ClusterConfig) -> None:
     with open_store(config) as store:
         files.write(store, "/names", io.BytesIO(b"be\n"))
@@ -174,7 +169,6 @@ def test_small_join_input_in_the_store_is_broadcast(mapreduce: Call, config: Clu
     assert reduce_tasks("got") == [0, 0]
 
 
-@pytest.mark.slow
 def test_wrong_uses_of_a_pipeline_are_explained() -> None:
     assert "needs an input" in run("words.py -o out", 2)
     assert "sets --reducers itself" in run("words.py hamlet -o out --reducers 2", 2)
@@ -183,7 +177,6 @@ def test_wrong_uses_of_a_pipeline_are_explained() -> None:
     assert "a Dataset without an action" in run("done.py hamlet -o out", 2)
 
 
-@pytest.mark.slow
 def test_a_submitted_pipeline_writes_partition_folders(mapreduce: Call) -> None:
     line = "submit rows.py hamlet -o /out/rows --output-format parquet --partition-by size"
     for options in "--fetch got", "--fetch got --replace --set least=4":
@@ -194,7 +187,6 @@ def test_a_submitted_pipeline_writes_partition_folders(mapreduce: Call) -> None:
     assert "dynamo get -r /out/rows" in mapreduce("output", "rows").output
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "code", [["words.py"], ["--mapper", "awk '{for (n = 1; n <= NF; n++) print $n \"\\t\" 1}'"]]
 )

@@ -26,6 +26,8 @@ from tests.cli.pages import assert_prints, blocks, commands
 from tests.support.paths import ROOT
 from tests.support.waiting import DEADLINE_S, wait_until
 
+pytestmark = pytest.mark.slow
+
 PAGES = ("guides/running-jobs.md", "guides/failed-jobs.md", "reference/python-api.md")
 PAGE = "\n".join((ROOT / "docs" / name).read_text("utf-8") for name in PAGES)
 PAGE += "\n" + inspect.getdoc(LocalCluster)
@@ -96,7 +98,6 @@ def patient(folder: Path, mapreduce: Call) -> Iterator[str]:
     done(mapreduce("rm", "hangs"))
 
 
-@pytest.mark.slow
 def test_job_list_is_filtered_by_state_name_and_limit(patient: str, mapreduce: Call) -> None:
     arguments = ("examples/wordcount.py", "--input", "/patient", "--output")
     for name in ("one", "two"):
@@ -109,7 +110,6 @@ def test_job_list_is_filtered_by_state_name_and_limit(patient: str, mapreduce: C
     done(mapreduce("rm", "one", "two", "--yes"))
 
 
-@pytest.mark.slow
 def test_rm_with_a_pattern_asks_for_confirmation(patient: str, mapreduce: Call) -> None:
     done(mapreduce("run_job", patient))
     for answer, exit_code in (("n\n", 1), ("y\n", 2)):
@@ -121,7 +121,6 @@ def test_rm_with_a_pattern_asks_for_confirmation(patient: str, mapreduce: Call) 
     assert "no job matches that name" in done(mapreduce("rm", "x*")).stderr
 
 
-@pytest.mark.slow
 def test_rm_asks_for_confirmation_for_two_job_names_but_not_for_one(
     patient: str, mapreduce: Call
 ) -> None:

@@ -8,6 +8,8 @@ import pytest
 from tests.cli.conftest import TEXT, Call
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 JOB = """
 from mapreduce import Mapper, Reducer
 
@@ -28,7 +30,6 @@ def source(tmp_path: Path) -> Path:
     return tmp_path / "job.py"
 
 
-@pytest.mark.slow
 def test_run_prints_the_usage_and_the_hottest_line(mapreduce: Call, source: Path) -> None:
     source.with_name("in").write_text(TEXT)
     paths = source, source.with_name("in"), "-o", source.with_name("o")
@@ -45,7 +46,6 @@ def test_profile_option_is_refused_for_executables(mapreduce: Call, source: Path
     assert not source.with_name("o").exists()
 
 
-@pytest.mark.slow
 def test_cluster_records_the_profile_and_the_usage_of_failed_attempts_too(
     mapreduce: Call, source: Path
 ) -> None:
@@ -79,7 +79,6 @@ class MyMapper(Mapper):
 """
 
 
-@pytest.mark.slow
 def test_history_of_a_killed_job_includes_the_resource_usage_of_its_attempt(
     mapreduce: Call, source: Path
 ) -> None:

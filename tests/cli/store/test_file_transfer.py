@@ -86,6 +86,7 @@ def upload(store: MemoryStore, folder: Path, contents: Mapping[str, bytes]) -> N
     transfers.upload(store, file_transfer.plan_uploads([str(folder)], "/x", recursive=True))
 
 
+@pytest.mark.slow
 def test_upload_stores_both_small_and_large_files(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -98,6 +99,7 @@ def test_upload_stores_both_small_and_large_files(
     assert {name: b"".join(blocks) for name, blocks in found.items()} == given
 
 
+@pytest.mark.slow
 def test_upload_names_a_failed_file_and_stores_the_other_files(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

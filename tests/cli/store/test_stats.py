@@ -114,6 +114,7 @@ def test_status_of_a_healthy_cluster_shows_no_warning(
     assert versions == "version: n1 0.1.0, n2 0.1.0, n3 0.1.0"
 
 
+@pytest.mark.slow
 def test_status_and_stats_tables_fit_in_100_columns(config: ClusterConfig) -> None:
     hints = {"n2": {"copies": 123456, "age_s": 10.0, "waits_for": "n2 to answer"}}
     busy = status("n1", down=("n2", "n3"), puts_s=[10.0] * 123456, hints=hints)

@@ -54,6 +54,7 @@ def test_plain_keys_are_listed_separately_from_files(store: MemoryStore) -> None
     assert [entry.key for entry in last.entries] == ["user:249", "zebra"]
 
 
+@pytest.mark.slow
 def test_files_and_values_are_downloaded_whole(store: MemoryStore) -> None:
     large = bytes(range(256)) * (files.CHUNK_BYTES // 100)
     files.write(store, "/large", io.BytesIO(large))

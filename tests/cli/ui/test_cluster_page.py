@@ -27,6 +27,7 @@ def test_charts_of_a_silent_cluster_are_empty() -> None:
     assert {chart.points for chart in cluster_page.charts({"n1": "no answer"})} == {""}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("node_count", [2, 4])
 def test_picture_of_a_large_ring_shows_every_member(node_count: int) -> None:
     owners = tuple(claim([f"n{number}" for number in range(node_count)], 1024, 3))

@@ -23,6 +23,8 @@ from mapreduce.features.report.record import StageRecord, TaskRecord
 from mapreduce.features.report.summary import SkippedRecord
 from tests.cli.ui.fake_cluster import TOKEN, Cluster, record, shown
 
+pytestmark = pytest.mark.slow
+
 MARKUP = "<img src=x onerror=alert(1)>\"'"
 
 
@@ -31,7 +33,6 @@ def config(tmp_path: Path) -> ClusterConfig:
     return write_config(tmp_path)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("path", ["/jobs", "/jobs/wc"])
 @pytest.mark.parametrize(
     ("state", "sentence"),
@@ -52,7 +53,6 @@ def test_job_pages_summarize_each_state_in_a_sentence(
     assert sentence in reply.text
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("state", [JobState.FAILED, JobState.KILLED])
 def test_progress_bars_show_where_a_failed_or_killed_job_stopped(
     config: ClusterConfig, state: JobState
@@ -64,7 +64,6 @@ def test_progress_bars_show_where_a_failed_or_killed_job_stopped(
     assert f'class="bar {state.value}"' in shown(cluster, "/jobs").text
 
 
-@pytest.mark.slow
 def test_markup_in_user_data_is_escaped(config: ClusterConfig) -> None:
     running = TaskRecord(attempt="map-1", worker=MARKUP, seconds=1.0, status=MARKUP)
     hostile = record(
@@ -124,7 +123,6 @@ def test_cluster_page_shows_the_fault_tolerance(config: ClusterConfig) -> None:
     assert "replicas is 1 in the cluster, but its nodes allow 3" in text
 
 
-@pytest.mark.slow
 def test_pages_show_quota_warnings_and_who_wrote_each_file(config: ClusterConfig) -> None:
     cluster = Cluster(config, None)
     cluster.quota_warnings = lambda: Answer(["/lab has 90% of its quota"])
@@ -135,7 +133,6 @@ def test_pages_show_quota_warnings_and_who_wrote_each_file(config: ClusterConfig
     assert "annabel" in shown(cluster, "/data").text
 
 
-@pytest.mark.slow
 def test_reader_role_sees_no_kill_button(
     config: ClusterConfig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -175,7 +172,6 @@ def test_job_page_shows_the_age_of_its_data_if_no_master_answers(config: Cluster
     assert "This is the state of 1 min 15 s ago." in text
 
 
-@pytest.mark.slow
 def test_a_form_needs_the_token_of_its_session(config: ClusterConfig) -> None:
     cluster = Cluster(config, record())
     assert f'value="{TOKEN}"' in shown(cluster, "/jobs/wc").text
@@ -190,7 +186,6 @@ def test_a_form_needs_the_token_of_its_session(config: ClusterConfig) -> None:
     assert shown(cluster, "/jobs/wc/explode", **form).status == 404
 
 
-@pytest.mark.slow
 def test_job_list_hides_succeeded_dataset_actions_behind_a_link(config: ClusterConfig) -> None:
     name = "pipeline-1a2b3c4d"
     action = {"name": name, "output": f"/tmp/mapreduce/{name}"}

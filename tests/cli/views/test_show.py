@@ -68,6 +68,7 @@ def test_in_a_pipe_each_row_is_one_line(capsys: pytest.CaptureFixture[str]) -> N
     ]
 
 
+@pytest.mark.slow
 def test_printing_a_table_imports_no_heavy_library() -> None:
     code = (
         "import sys; from dynamo.cli.views import show; show.echo([show.Table(['a'], [['b']])]); "

@@ -54,6 +54,7 @@ def test_a_linked_file_is_shown_whole_even_if_it_has_a_fence(tmp_path):
     assert (block.info, block.content) == ("python", source)
 
 
+@pytest.mark.slow
 def test_the_sidebar_has_each_page_of_the_manual_once():
     written = pages.read(ROOT)
     lines = "".join(navigation.toctrees(written).values()).splitlines()
@@ -110,6 +111,7 @@ def test_docstrings_become_markdown(docstring, markdown):
     assert as_markdown(docstring) == (markdown or docstring)
 
 
+@pytest.mark.slow
 def test_no_word_of_a_public_docstring_is_lost():
     """griffe skips what it can't parse, such as an argument without a colon."""
     lost = {}
@@ -122,6 +124,7 @@ def test_no_word_of_a_public_docstring_is_lost():
     assert lost == {}
 
 
+@pytest.mark.slow
 def test_command_help_is_not_interpreted_as_markdown():
     text = "Reads <NAME>, *.txt, a*b*c, __init__ and [x](y) | more &amp; less"
 

@@ -102,6 +102,7 @@ def test_restore_check_raises_a_quorum_failure_instead_of_assuming_damage(folder
 # Damaged backups ---------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_restore_reports_files_in_a_damaged_extent_and_restores_the_rest(folder):
     store = MemoryStore()
     damaged = put(store, "/out/run/part-0", noise(300_000))
@@ -171,6 +172,7 @@ def test_saved_chunks_are_checked_against_the_digests_of_their_file(folder, size
     assert not maintenance.verify(folder, [1])[1]
 
 
+@pytest.mark.slow
 def test_a_repair_writes_only_the_damaged_objects_again(folder):
     store = MemoryStore()
     store.put("colour", b"green")
@@ -216,6 +218,7 @@ def days(folder):
     return store
 
 
+@pytest.mark.slow
 def test_restored_file_copies_share_chunks_and_survive_deleting_the_original(folder, days):
     plan, _ = check(folder, store := MemoryStore())
     assert restore(folder, store)["files"] == 5

@@ -44,6 +44,7 @@ def stale_lock(folder):
     return name
 
 
+@pytest.mark.slow
 def test_the_lock_of_a_dead_process_is_free_at_once(folder, stale_lock):
     with lock.locked(folder):
         assert stale_lock not in folder.names("locks")
@@ -96,6 +97,7 @@ def volume(tmp_path):
     yield from mounted(Volume, tmp_path / "volume")
 
 
+@pytest.mark.slow
 def test_backup_is_dropped_under_a_lock_on_a_full_disk(volume, monkeypatch):
     monkeypatch.setattr(lock, "REREAD_S", 0.0)
     store, backups = MemoryStore(), local(volume.folder)

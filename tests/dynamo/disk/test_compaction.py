@@ -28,6 +28,7 @@ def test_deleting_value_files_causes_no_compaction():
     assert compaction.emptied_ranges(200, {1: 0}) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("engine", ENGINES)
 def test_an_emptied_partition_frees_its_space_and_keeps_its_neighbours(engine, tmp_path):
     def keys_of(partition):

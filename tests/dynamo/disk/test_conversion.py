@@ -65,6 +65,7 @@ def test_round_trip_conversion_keeps_all_data_and_leaves_no_extra_folder(folder:
     assert list(folder.parent.iterdir()) == [folder]
 
 
+@pytest.mark.slow
 def test_a_node_does_not_start_on_the_data_of_the_other_engine(folder: Path) -> None:
     with pytest.raises(NodeFailed, match=r"written by .* leveldb.* `dynamo convert n1`"):
         held(folder, "rocksdb")
@@ -117,6 +118,7 @@ def test_conversion_loses_no_data_in_a_crash_between_renames(
     assert crash_at > 4
 
 
+@pytest.mark.slow
 def test_a_conversion_of_an_earlier_release_that_crashed_is_finished(folder: Path) -> None:
     write(folder.with_name("n1.converting"), "rocksdb", ITEMS)
     folder.rename(folder.with_name("n1.replaced"))
@@ -124,6 +126,7 @@ def test_a_conversion_of_an_earlier_release_that_crashed_is_finished(folder: Pat
     assert list(folder.parent.iterdir()) == [folder]
 
 
+@pytest.mark.slow
 def test_conversion_keeps_the_folder_inode_and_unrelated_files(folder: Path) -> None:
     (folder / "lost+found").mkdir()
     (folder / "notes.log").write_text("mine")
@@ -150,6 +153,7 @@ def test_foreign_subfolder_is_not_taken_for_a_conversion(folder: Path, name: str
     assert notes.exists()
 
 
+@pytest.mark.slow
 def test_conversion_keeps_foreign_file_among_value_files(folder: Path) -> None:
     write(folder, "leveldb", [(b"v9999", large("a"))])
     notes = add_notes(folder / "values/0")
@@ -158,6 +162,7 @@ def test_conversion_keeps_foreign_file_among_value_files(folder: Path) -> None:
     assert notes.exists()
 
 
+@pytest.mark.slow
 def test_finishing_an_earlier_releases_conversion_keeps_foreign_file(folder: Path) -> None:
     write(folder.with_name("n1.converting"), "rocksdb", ITEMS)
     notes = add_notes(folder.rename(folder.with_name("n1.replaced")))
@@ -165,6 +170,7 @@ def test_finishing_an_earlier_releases_conversion_keeps_foreign_file(folder: Pat
     assert list(notes.parent.iterdir()) == [notes]
 
 
+@pytest.mark.slow
 def test_conversion_of_corrupt_data_fails_and_keeps_the_old_engine(folder: Path) -> None:
     disk_class("leveldb")(folder).close()  # reopening flushes the log to a sorted file
     path = next(folder.glob("*.ldb"))
@@ -176,6 +182,7 @@ def test_conversion_of_corrupt_data_fails_and_keeps_the_old_engine(folder: Path)
     assert engine_of(folder) == "leveldb"
 
 
+@pytest.mark.slow
 def test_a_folder_in_use_is_not_converted(folder: Path) -> None:
     disk = disk_class("leveldb")(folder)
     with pytest.raises(NodeFailed, match="stop it first"):

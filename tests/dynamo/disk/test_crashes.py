@@ -19,7 +19,10 @@ from tests.dynamo.disk import committer
 from tests.dynamo.disk.records import large, value_file_contents
 from tests.support.waiting import DEADLINE_S
 
-pytestmark = pytest.mark.skipif(not shutil.which("strace"), reason="strace is not installed")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not shutil.which("strace"), reason="strace is not installed"),
+]
 
 MODIFYING_CALLS = (
     "/^(openat|p?write(v|64)?|f(data)?sync|(mkdir|unlink|rename)(at2?)?|rmdir|ftruncate)$"
@@ -95,7 +98,6 @@ def runs(engine, tmp_path, monkeypatch):
 
 @pytest.mark.guarantee("a node crashes in a commit")
 @pytest.mark.max_cases(slow=1)
-@pytest.mark.slow
 def test_crash_at_any_system_call_loses_no_data_and_leaks_no_files(runs):
     calls = runs.calls()
     assert len(calls) > 25

@@ -108,6 +108,7 @@ def test_database_that_cannot_be_opened_is_moved_aside_and_kept(
     disk.close()
 
 
+@pytest.mark.slow
 def test_database_with_a_corrupt_log_opens_and_reports_lost_records(
     engine: type[LocalDisk], folder: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -120,6 +121,7 @@ def test_database_with_a_corrupt_log_opens_and_reports_lost_records(
     disk.close()
 
 
+@pytest.mark.slow
 def test_truncated_log_is_not_reported_as_data_loss(engine: type[LocalDisk], folder: Path) -> None:
     """A power failure can truncate the log, but an incomplete commit was never acknowledged."""
     path = last_file(folder, "*.log")
@@ -193,6 +195,7 @@ def test_scan_of_a_fully_corrupt_disk_raises_instead_of_appearing_empty(
     disk.close()
 
 
+@pytest.mark.slow
 def test_a_folder_that_another_process_uses_is_never_moved(
     engine: type[LocalDisk], folder: Path
 ) -> None:

@@ -13,6 +13,8 @@ from dynamo.errors import CorruptData
 from dynamo.simulation.bad_blocks import BadBlocks
 from tests.dynamo.disk.engines import ENGINES, engine_named
 
+pytestmark = pytest.mark.slow
+
 KEYS = st.binary(min_size=1, max_size=4)
 
 
@@ -62,7 +64,6 @@ def can_get(disk, key):
         return False
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ENGINES)
 @pytest.mark.parametrize(
     "corrupt", [[1500], [2999], [700, 1500, 2300], range(1100, 1900, 45), range(1500, 1600)]
@@ -85,7 +86,6 @@ def test_scan_of_an_engine_returns_all_keys_that_can_be_read(name, corrupt, tmp_
         assert [key for key, _ in readable(disk.outlines, *COPIES)] == intact
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ENGINES)
 def test_corrupt_blocks_of_a_newer_file_hide_only_their_range_and_reveal_no_old_value(
     name, tmp_path

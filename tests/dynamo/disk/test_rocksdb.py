@@ -29,6 +29,7 @@ def test_commit_waits_during_a_rocksdb_write_stall(
     disk.close()
 
 
+@pytest.mark.slow
 def test_corruption_that_blocks_compaction_raises_instead_of_hanging(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -57,6 +57,7 @@ def test_identical_record_is_rewritten_only_if_its_file_is_damaged(disk, folder)
     assert value_file_contents(folder) == [large("a")]
 
 
+@pytest.mark.slow
 def test_value_files_are_deleted_in_batches_even_across_a_restart(engine, folder):
     keys = [copy_key(1, str(number)) for number in range(4 * ledger.SLICE_FILES)]
     with closing(engine(folder, fsync=False)) as disk:
@@ -110,6 +111,7 @@ def test_startup_check_distinguishes_lost_from_deleted_value_files(engine, folde
         assert disk.lacks_files == lost
 
 
+@pytest.mark.slow
 def test_files_of_records_that_a_damaged_log_has_lost_are_moved_aside(engine, folder, tmp_path):
     with closing(engine(tmp_path / "before")) as disk:
         for key, letter in (A, "a"), (B, "b"), (C, "c"):
@@ -253,6 +255,7 @@ def test_newer_disk_format_is_refused(engine, folder):
         engine(folder)
 
 
+@pytest.mark.slow
 def test_conversion_keeps_large_records_of_the_old_and_new_formats(engine, old_folder):
     for target in other_engine(engine), engine:
         assert conversion.convert(old_folder, target.engine, lambda size_bytes: None)

@@ -55,6 +55,7 @@ def append_in_a_transaction(fs):
         append(fs)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", [move, append, append_in_a_transaction])
 def test_lost_reply_during_a_move_or_append_loses_no_data(action):
     for replies in itertools.count():

@@ -101,6 +101,7 @@ def test_range_reads_are_correct_at_every_index_depth(store, size_bytes, depth):
             assert reader.read(stop - start) == data[start:stop]
 
 
+@pytest.mark.slow
 def test_range_read_fetches_one_index_section_per_level(store):
     costs = []
     for path, data in ("/short", DATA[:900]), ("/long", DATA * 8):
@@ -119,6 +120,7 @@ def test_failed_upload_and_purge_leave_no_index_sections_or_chunks(store):
     assert list(store.list("")) == []
 
 
+@pytest.mark.slow
 def test_collector_keeps_indexed_chunks_until_the_file_is_gone(store, joined):
     collect(store)
     assert read(store, "/joined") == joined
@@ -131,6 +133,7 @@ def test_collector_keeps_indexed_chunks_until_the_file_is_gone(store, joined):
     assert collect(store, keep_deleted_s=0) == []
 
 
+@pytest.mark.slow
 def test_a_copy_of_a_merged_output_outlives_the_original(store):
     output, parts = StoreOutput(store, "/out", run="job-1"), []
     for number, data in enumerate((DATA, OTHER)):
@@ -242,6 +245,7 @@ def folder(tmp_path):
     return backups.local(tmp_path / "backups")
 
 
+@pytest.mark.slow
 def test_restored_indexed_file_shares_its_extents_with_its_copy(store, joined, folder):
     moves.copy(store, {"/copy": "/joined"})
     backups.back_up(store, folder)
@@ -259,6 +263,7 @@ def test_restored_indexed_file_shares_its_extents_with_its_copy(store, joined, f
     assert backups.restore(folder, other)["same"] == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_sealed", [True, False])
 def test_backup_comparison_detects_changed_chunks_of_an_indexed_file(store, folder, is_sealed):
     file = write(store, "/a")
@@ -274,6 +279,7 @@ def test_backup_comparison_detects_changed_chunks_of_an_indexed_file(store, fold
     assert backups.check(folder, store)[1] == {"/a": Found.SAME}
 
 
+@pytest.mark.slow
 def test_missing_index_section_in_a_backup_is_detected_and_repaired(store, folder):
     file = write(store, "/a")
     backups.back_up(store, folder), backups.back_up(store, folder)

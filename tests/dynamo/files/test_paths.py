@@ -16,6 +16,7 @@ from tests.dynamo.file_system.file_systems import contents, unused_chunks
 NAMES = st.text("a-0", min_size=1, max_size=2)
 
 
+@pytest.mark.slow
 @given(st.sets(st.tuples(NAMES, NAMES)), st.sets(NAMES), st.integers(1, 3))
 def test_check_writable_finds_an_existing_folder_among_any_paths(stored, new, skipped_keys):
     store = MemoryStore()

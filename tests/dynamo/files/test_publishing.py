@@ -129,6 +129,7 @@ def test_partly_published_output_allows_single_file_copy_and_delete(half_publish
     assert contents(half_published) == {"/data/other": b"other", "/saved": b"new"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("call", ["copy", "mv"])
 @pytest.mark.parametrize("steps", [3, 7, 100])
 def test_copy_racing_with_a_commit_is_complete_or_fails(call, steps):
@@ -197,6 +198,7 @@ def with_two_outputs():
 STOPS = [Killed(), QuorumFailed("put", "key", 2, [], ["n1"], 1.0)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", STOPS)
 @pytest.mark.parametrize("prepare", [with_output, with_two_outputs])
 @pytest.mark.parametrize("call", ["copy", "mv"])
@@ -222,6 +224,7 @@ def delete_by_command(fs):
     deletion._delete(fs.store, fs.store.multi_get(whole(b"")), purge=False, folders=[])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", STOPS)
 @pytest.mark.parametrize("delete", [delete_by_command, lambda fs: fs.rm("/data", recursive=True)])
 def test_interrupted_delete_never_leaves_partial_output_marked_as_complete(delete, error):
@@ -395,6 +398,7 @@ def test_backup_racing_with_a_commit_saves_all_output_or_reports_it_incomplete(t
     assert moment > 5
 
 
+@pytest.mark.slow
 def test_restore_does_not_replace_complete_output_with_a_mix_of_two_runs(folder):
     store = with_output()
 
@@ -409,6 +413,7 @@ def test_restore_does_not_replace_complete_output_with_a_mix_of_two_runs(folder)
     assert files_under(restored(folder, with_output()), "/data/out") == whole(b"old")
 
 
+@pytest.mark.slow
 def test_pruning_keeps_the_last_backup_with_the_complete_output(half_published, folder, capsys):
     for store in (with_output(), with_output(), half_published, half_published):
         back_up(store, folder)
@@ -422,6 +427,7 @@ def test_pruning_keeps_the_last_backup_with_the_complete_output(half_published, 
     assert _surplus(folder, 1) == [4, 3, 2, 1]
 
 
+@pytest.mark.slow
 def test_partial_output_in_an_old_format_backup_is_not_considered_complete(half_published, folder):
     first, second, third = (
         back_up(one, folder).backup for one in (with_output(), half_published, half_published)

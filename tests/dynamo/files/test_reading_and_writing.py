@@ -100,6 +100,7 @@ def test_a_manifest_of_an_earlier_version_is_read(store: MemoryStore) -> None:
     assert list(store.list("")) == []
 
 
+@pytest.mark.slow
 def test_chunking_does_not_depend_on_write_sizes(store: MemoryStore) -> None:
     data = lines(3 * CHUNK_BYTES)
     with files.Writer(store) as writer:
@@ -130,11 +131,13 @@ def test_chunks_and_extents_end_after_newlines(store: MemoryStore) -> None:
     assert third.offset == first.size_bytes + second.size_bytes == len(data) - third.size_bytes
 
 
+@pytest.mark.slow
 def test_extent_that_ends_mid_record_is_flagged(store: MemoryStore) -> None:
     manifest = stored(store, bytes(EXTENT_BYTES + CHUNK_BYTES))
     assert [extent.ends_record for extent in manifest.extents] == [False, True]
 
 
+@pytest.mark.slow
 def test_chunks_share_a_routing_key_only_within_an_extent(
     store: MemoryStore,
 ) -> None:
@@ -145,6 +148,7 @@ def test_chunks_share_a_routing_key_only_within_an_extent(
     assert all(f"{{{first.route}}}" in key for key in first.chunk_keys)
 
 
+@pytest.mark.slow
 def test_any_byte_range_of_a_file_can_be_read(store: MemoryStore) -> None:
     data = lines(EXTENT_BYTES + 3 * CHUNK_BYTES)
     manifest = stored(store, data)
@@ -190,6 +194,7 @@ class Zeros(io.RawIOBase):
         return bytes(taken)
 
 
+@pytest.mark.slow
 def test_a_file_is_stored_in_constant_memory() -> None:
     store = ForgettingStore()
     tracemalloc.start()
@@ -237,6 +242,7 @@ def test_progress_callback_counts_every_byte_once(store: MemoryStore) -> None:
 # Replacing and removing files, and failed uploads ------------------------------------------------
 
 
+@pytest.mark.slow
 def test_the_chunks_of_a_replaced_file_are_collected(store: MemoryStore) -> None:
     stored(store, lines(3 * CHUNK_BYTES, seed=1))
     manifest = stored(store, TEXT)
@@ -263,6 +269,7 @@ def test_publishing_replaces_old_files_and_can_be_repeated(store: MemoryStore) -
     assert len(chunk_keys(collected(store))) == 2
 
 
+@pytest.mark.slow
 def test_new_contents_are_invisible_until_the_manifest_is_published(store: MemoryStore) -> None:
     stored(store, b"old")
     with files.Writer(store) as writer:
@@ -296,6 +303,7 @@ def test_reading_a_garbage_collected_file_fails_instead_of_mixing_versions(
         list(blocks)
 
 
+@pytest.mark.slow
 def test_aborted_upload_leaves_no_chunks_and_keeps_the_old_file(store: MemoryStore) -> None:
     stored(store, b"old")
     before = chunk_keys(store)
@@ -320,6 +328,7 @@ class FailingStore(MemoryStore):
         return super().multi_put(items)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("failing_call", [1, 2, 3])
 def test_store_failure_during_an_upload_leaves_no_chunks(failing_call: int) -> None:
     store = FailingStore(failing_call)

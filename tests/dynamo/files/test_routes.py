@@ -33,6 +33,7 @@ def stretches_of(manifest):
     return [manifest.extents[start : start + STRETCH_EXTENTS] for start in starts]
 
 
+@pytest.mark.slow
 def test_each_stretch_of_an_upload_or_a_restored_file_has_a_common_node(store):
     files.write(store, "/large", io.BytesIO(CONTENT))
     assert b"".join(files.read(store, "/large")) == CONTENT
@@ -42,6 +43,7 @@ def test_each_stretch_of_an_upload_or_a_restored_file_has_a_common_node(store):
         assert [bool(common_owners(store, part)) for part in stretches_of(manifest)] == [True] * 3
 
 
+@pytest.mark.slow
 def test_homes_store_all_extents_and_an_abort_deletes_them(store):
     with files.Writer(store, owner="run", homes=lambda: ["n7"]) as writer:
         writer.write(CONTENT)

@@ -60,6 +60,7 @@ def comparable_parts(manifest: Manifest) -> object:
     return manifest.size_bytes, extents
 
 
+@pytest.mark.slow
 def test_write_many_stores_the_same_files_as_single_writes(store: FlakyStore) -> None:
     sizes = (0, 1, 1000, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1)
     given = {f"/new/{size}": b"\n" * (size // 2) + bytes(size - size // 2) for size in sizes}

@@ -100,6 +100,7 @@ def test_a_range_is_read_without_the_rest_of_the_file(
         assert len(store.chunks_read) < 25  # The file has more than a hundred chunks.
 
 
+@pytest.mark.slow
 def test_file_is_published_on_close_but_not_after_an_exception(store: RecordingStore) -> None:
     with FileWriter(store, "/text") as file:
         file.write(TEXT)

@@ -3,6 +3,8 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
+import pytest
+
 from dynamo.disk.contract import MemoryDisk
 from dynamo.errors import CorruptData
 from dynamo.protocol.messages import (
@@ -251,6 +253,7 @@ def test_a_hinted_copy_that_its_owner_refuses_is_kept_and_tried_again_later() ->
     assert bench.node.hints.refusals == {}
 
 
+@pytest.mark.slow
 def test_hint_batches_are_bounded_in_bytes() -> None:
     bench = Bench()
     for number in range(6):
@@ -276,6 +279,7 @@ class CorruptDisk(MemoryDisk):
         yield from super().scan(start, stop)
 
 
+@pytest.mark.slow
 def test_unreadable_copy_is_reported_as_corrupt_instead_of_missing() -> None:
     bench = Bench(disk=CorruptDisk())
     assert bench.node.replica.read("colour") is None

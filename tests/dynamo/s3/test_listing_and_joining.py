@@ -59,6 +59,7 @@ def test_names_sorting_before_folder_markers_need_no_read_per_folder():
     assert store.read <= 1
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(0, 12), st.integers(0, 12)), max_size=4), st.integers(0, 12))
 def test_joined_file_contains_the_bytes_of_its_source_ranges(ranges, middle):
     store, data = MemoryStore(), b"abcdefghijkl"

@@ -31,6 +31,7 @@ def is_balanced(owners: Sequence[str], count: int) -> bool:
     return len(owned) == count and max(owned.values()) - min(owned.values()) <= 1
 
 
+@pytest.mark.slow
 @given(COUNT, PARTITIONS, N)
 def test_partition_counts_of_members_differ_by_at_most_one(
     count: int, partitions: int, n: int
@@ -38,6 +39,7 @@ def test_partition_counts_of_members_differ_by_at_most_one(
     assert is_balanced(claim(members(count), partitions, n), count)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("partitions", [8, 16, 64])
 def test_partitions_of_a_member_are_spaced_apart_whenever_possible(partitions: int) -> None:
     for n in range(1, 6):
@@ -61,6 +63,7 @@ def test_the_first_members_own_the_first_partitions() -> None:
     assert claim(["b", "c", "a"], 8, 3)[:3] == ("a", "b", "c")
 
 
+@pytest.mark.slow
 def test_every_machine_computes_the_same_assignment() -> None:
     """The assignment depends neither on the order of names nor on Python's hash seed."""
     program = (

@@ -108,6 +108,7 @@ def reachable_states(draw: st.DrawFn) -> list[ClusterState]:
     return list(nodes.values())
 
 
+@pytest.mark.slow
 @given(reachable_states(), st.randoms())
 def test_merge_is_commutative_associative_and_idempotent(
     states: list[ClusterState], random: object
@@ -142,6 +143,7 @@ def test_every_member_has_an_address(states: list[ClusterState]) -> None:
         assert {*cluster.ring_state.owners, *cluster.ring_state.target} <= cluster.members.keys()
 
 
+@pytest.mark.slow
 @given(reachable_states())
 def test_delta_contains_exactly_the_state_that_the_receiver_lacks(
     states: list[ClusterState],

@@ -1,5 +1,6 @@
 """How `compare` classifies replicas' copies of a key. The copies are built by real writes."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -99,6 +100,7 @@ def _copies() -> st.SearchStrategy[list[Siblings]]:
     return st.lists(step, max_size=12).map(run)
 
 
+@pytest.mark.slow
 @given(_copies())
 def test_a_copy_is_current_exactly_if_it_has_the_versions_of_the_merge(
     copies: list[Siblings],
@@ -111,6 +113,7 @@ def test_a_copy_is_current_exactly_if_it_has_the_versions_of_the_merge(
         assert comparison.contradicts == ()
 
 
+@pytest.mark.slow
 @given(_copies())
 def test_compare_never_reports_exactly_one_copy_as_concurrent(copies: list[Siblings]) -> None:
     assert states(*copies).count(State.CONCURRENT) != 1

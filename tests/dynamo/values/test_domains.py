@@ -77,6 +77,7 @@ def test_tolerance_summary_names_the_largest_domain_that_may_be_lost(text, expec
     assert text == expected
 
 
+@pytest.mark.slow
 @given(clusters(), N)
 def test_zone_loss_is_tolerated_exactly_if_every_write_quorum_spans_zones(sites, n):
     ring, zones = cluster_at(sites, n).ring_state.reading, {s.node: s.zone for s in sites}

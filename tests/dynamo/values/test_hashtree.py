@@ -102,6 +102,7 @@ def test_a_tree_depends_on_its_contents_and_not_on_their_history(
         assert partition.tree.children(level, nodes) == fresh.tree.children(level, nodes)
 
 
+@pytest.mark.slow
 @given(CONTENTS, CONTENTS, st.sampled_from(SHAPES))
 def test_tree_roots_are_equal_exactly_if_contents_are_equal(
     mine: dict[str, bytes], theirs: dict[str, bytes], shape: tuple[int, int]
@@ -149,6 +150,7 @@ def test_hashes_and_segments_are_the_same_on_every_machine() -> None:
 # Tree comparisons --------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @given(CONTENTS, CONTENTS, st.sampled_from(SHAPES))
 def test_tree_comparison_finds_exactly_the_differing_keys(
     mine: dict[str, bytes], theirs: dict[str, bytes], shape: tuple[int, int]
@@ -161,6 +163,7 @@ def test_tree_comparison_finds_exactly_the_differing_keys(
     }
 
 
+@pytest.mark.slow
 @given(CONTENTS, CONTENTS)
 def test_trees_are_equal_after_all_differences_are_repaired(
     mine: dict[str, bytes], theirs: dict[str, bytes]
@@ -230,6 +233,7 @@ def used_segments(keys: list[str]) -> int:
     return len({segment_of(key) for key in keys})
 
 
+@pytest.mark.slow
 def test_the_keys_of_one_partition_spread_over_all_segments() -> None:
     ring = Ring(claim(["a"], partitions=64, n=1))
     keys = [key for n in range(40_000) if ring.partition_of(key := f"key {n}") == 5]

@@ -3,6 +3,7 @@
 import math
 from collections.abc import Sequence
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -14,6 +15,7 @@ WIDTH = 2 ** (1 / 8)
 values = st.lists(st.floats(2e-5, 1e6), min_size=1, max_size=50)
 
 
+@pytest.mark.slow
 @given(values, st.sampled_from([50, 95, 99, 99.9, 100]))
 def test_a_percentile_is_at_most_a_bucket_too_high(sample: Sequence[float], share: float) -> None:
     exact = sorted(sample)[math.ceil(len(sample) * share / 100) - 1]
@@ -21,11 +23,13 @@ def test_a_percentile_is_at_most_a_bucket_too_high(sample: Sequence[float], shar
     assert exact <= percentile <= exact * WIDTH * (1 + 1e-9)
 
 
+@pytest.mark.slow
 @given(values, values)
 def test_histograms_add_up(one: list[float], other: list[float]) -> None:
     assert Histogram.of(one) + Histogram.of(other) == Histogram.of(one + other)
 
 
+@pytest.mark.slow
 @given(values)
 def test_histogram_round_trips_through_pairs(sample: Sequence[float]) -> None:
     histogram = Histogram.of(sample)

@@ -50,6 +50,7 @@ def test_only_the_joiner_receives_data(count, zones):
     assert not any(moves.promotions(before, after, node) for node in before.members)
 
 
+@pytest.mark.slow
 @given(clusters(), N, st.integers(1, 3))
 def test_joiners_of_any_size_and_place_leave_the_replicas_spread(sites, n, joiners):
     assume(len(sites) > joiners)
@@ -61,6 +62,7 @@ def test_joiners_of_any_size_and_place_leave_the_replicas_spread(sites, n, joine
         assert len(nodes) == domains.n and domains.is_spread(nodes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("zones", ["a", "ab"])
 def test_a_cluster_that_grows_node_by_node_stays_balanced(zones):
     sites = equal_sites(12, zones)
@@ -73,6 +75,7 @@ def test_a_cluster_that_grows_node_by_node_stays_balanced(zones):
             assert max(counts.values()) < counts.total() / count + 2
 
 
+@pytest.mark.slow
 def test_the_first_two_replicas_stay_in_different_zones():
     sites = equal_sites(8, "ab")
     zones = {site.node: site.zone for site in sites}
@@ -99,6 +102,7 @@ def test_a_join_with_a_new_capacity_or_more_replicas_rebalances_the_old_members_
     assert set(copies_per_node(more_replicas).values()) == {36, 37}
 
 
+@pytest.mark.slow
 def test_the_plan_after_a_death_during_a_join_is_that_of_release_0_7():
     """Each node computes this plan for itself, so it must be the same in a mixed cluster."""
     sites = equal_sites(12, "ab")

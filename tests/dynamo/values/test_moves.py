@@ -11,6 +11,7 @@ from dynamo.values.ring import Ring
 OWNERS = st.lists(st.sampled_from("abcdef"), min_size=16, max_size=16).map(tuple)
 
 
+@pytest.mark.slow
 @given(OWNERS, OWNERS, st.integers(1, 4))
 def test_moves_lead_from_the_present_owners_to_the_target_owners(
     before: tuple[str, ...], after: tuple[str, ...], n: int

@@ -68,6 +68,7 @@ def test_replicas_are_spread_over_zones_and_hosts_as_far_as_possible(before, aft
     assert copies_per_node(lists).keys() == {site.node for site in after}
 
 
+@pytest.mark.slow
 @given(clusters(5), clusters(5), N, N)
 def test_a_change_moves_at_most_one_copy_more_than_it_must(before, after, old_n, n):
     present = new_lists(before, 8, old_n)
@@ -96,6 +97,7 @@ def test_rebalancing_maximizes_usable_space(sites, n):
     assert fullness([ours[site.node] for site in sites]) == least
 
 
+@pytest.mark.slow
 @given(clusters(), N)
 def test_without_a_change_no_copy_moves(sites, n):
     lists = new_lists(sites, 32, n)
@@ -125,6 +127,7 @@ def test_the_first_two_replicas_are_in_different_zones():
     assert all(zones[one] != zones[two] for one, two, _ in new_lists(sites, 64, 3))
 
 
+@pytest.mark.slow
 def test_every_machine_computes_the_same_preference_lists():
     """The lists depend neither on the order of the sites nor on Python's hash seed."""
     program = (

@@ -77,6 +77,7 @@ def test_a_fallback_replaces_each_owner_that_is_down() -> None:
     assert placed[1].hint_for == owners[1]
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.sampled_from("abcdefgh"), min_size=16, max_size=16), N, st.sets(st.integers(0, 7))
 )

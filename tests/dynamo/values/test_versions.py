@@ -82,6 +82,7 @@ def run(actions: list[tuple[str, str, str, int]]) -> Cluster:
     return cluster
 
 
+@pytest.mark.slow
 @given(ACTIONS)
 def test_version_vectors_match_a_set_based_reference_model(
     actions: list[tuple[str, str, str, int]],
@@ -105,6 +106,7 @@ def test_merging_is_commutative_associative_and_idempotent(
     assert reconcile([a, b, c]) == reconcile([reconcile([c, a]), b])
 
 
+@pytest.mark.slow
 @given(ACTIONS)
 def test_version_id_is_never_reused(actions: list[tuple[str, str, str, int]]) -> None:
     cluster = Cluster()
@@ -117,6 +119,7 @@ def test_version_id_is_never_reused(actions: list[tuple[str, str, str, int]]) ->
                 assert seen(copy.context, version.dot)
 
 
+@pytest.mark.slow
 @given(st.lists(st.dictionaries(st.sampled_from(ACTORS), st.integers(1, 9)), max_size=4))
 def test_joined_context_covers_exactly_the_union_of_its_inputs(
     contexts: list[dict[str, int]],
@@ -163,6 +166,7 @@ class EphemeralCluster:
                 self.copies[name] = EMPTY
 
 
+@pytest.mark.slow
 @given(ACTIONS)
 def test_value_replaced_by_an_ephemeral_write_never_comes_back(
     actions: list[tuple[str, str, str, int]],
@@ -176,6 +180,7 @@ def test_value_replaced_by_an_ephemeral_write_never_comes_back(
         assert not live & cluster.replaced
 
 
+@pytest.mark.slow
 @given(ACTIONS)
 def test_a_copy_is_dropped_only_when_nothing_in_it_is_live(
     actions: list[tuple[str, str, str, int]],
@@ -188,6 +193,7 @@ def test_a_copy_is_dropped_only_when_nothing_in_it_is_live(
             assert versions.is_deleted(copy, versions.droppable_at(copy))
 
 
+@pytest.mark.slow
 @given(ACTIONS, st.floats(0, 60))
 def test_merging_and_expiring_commute(
     actions: list[tuple[str, str, str, int]], wall: float

@@ -105,6 +105,7 @@ def test_oversized_job_code_is_refused_by_the_client(connection: Connection) -> 
 
 
 # Python warns when a process with threads forks.
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
 def test_connection_works_in_a_forked_child_and_after_close(connection: Connection) -> None:
     assert connection.jobs() == []

@@ -115,6 +115,7 @@ def test_inline_output_takes_two_durable_writes_before_the_reply_and_three_after
     assert all(key.startswith(store_keys.JOBS) for keys in store.writes for key in keys)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dies_at", ["job:wc:history:", "job:{run}.output", "job:wc:status", ""])
 def test_next_leader_returns_the_inline_output_of_a_lost_reply(masters, store, dies_at):
     action = Action(masters)
@@ -201,6 +202,7 @@ def test_inline_output_limit_applies_to_the_total_size_of_the_parts(store):
     assert not inline_output.fits([part] * (inline_output.LIMIT_BYTES // len(part.token)))
 
 
+@pytest.mark.slow
 def test_large_output_fails_instead_of_overwriting_an_existing_folder(masters, store):
     files.write(store, "/out/wc/part-00000", io.BytesIO(b"another's"))
     action = Action(masters)
@@ -211,6 +213,7 @@ def test_large_output_fails_instead_of_overwriting_an_existing_folder(masters, s
     assert parts(store) == [b"another's"]
 
 
+@pytest.mark.slow
 def test_restarted_action_writes_a_folder_instead_of_inline_output(masters, store):
     action = Action(masters)
     action.term.requests.kill_job("wc")

@@ -18,6 +18,8 @@ from mapreduce.cluster.master.calls import plain_spec
 from tests.support.paths import ROOT
 from tests.support.waiting import DEADLINE_S, wait_until
 
+pytestmark = pytest.mark.slow
+
 JOB = {"name": "typos", "inputs": ["/books"], "output": "/out/typos"}
 
 

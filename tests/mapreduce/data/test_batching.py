@@ -160,6 +160,7 @@ def test_large_items_shrink_the_shuffle_buffer_but_not_the_batches(batch_format,
     assert all(abs(n - 6 * at) < 24 for at, batch in enumerate(shards[0]) for n in batch)
 
 
+@pytest.mark.slow
 def test_join_spills_large_values_of_one_key_to_disk(monkeypatch):
     monkeypatch.setattr(joins, "Batcher", lambda: batching.Batcher(50_000))
     left = Dataset.from_items([("k", "a"), ("k", "b")])
@@ -192,7 +193,7 @@ def test_named_output_buffers_large_values_in_bounded_memory(tmp_path):
 # Columns that change after the first row group ---------------------------------------------------
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "rows",
     [
@@ -213,6 +214,7 @@ def test_schema_change_after_the_first_row_group_gives_the_same_table(rows, tmp_
     assert len(list((tmp_path / "late.parquet").rglob("*"))) == 2
 
 
+@pytest.mark.slow
 def test_type_widening_that_would_change_a_written_value_is_refused(tmp_path, monkeypatch):
     monkeypatch.setattr(writing, "ROW_GROUP_BYTES", 1)
     numbers = Dataset.range(5000, per_task=5000).map(lambda n: 2**53 + 1 if n < 4096 else 0.5)

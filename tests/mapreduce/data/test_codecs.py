@@ -35,7 +35,7 @@ def compressed(suffix: str, *data: bytes) -> bytes:
     return b"".join([*map(compressor.add, data), compressor.finish()])
 
 
-@pytest.mark.max_cases(quick=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", ALL_SUFFIXES)
 @pytest.mark.parametrize("block_size", [1, 1000, 1 << 20])
 def test_all_members_of_a_concatenated_compressed_file_are_read(

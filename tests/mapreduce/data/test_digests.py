@@ -9,6 +9,8 @@ from hypothesis import strategies as st
 from mapreduce.data import digests
 from mapreduce.errors import OutputChanged
 
+pytestmark = pytest.mark.slow
+
 
 def digests_of(writes):
     with mock.patch.object(digests, "BLOCK_BYTES", 5):

@@ -10,6 +10,8 @@ import pytest
 from mapreduce import Cluster, Dataset
 from mapreduce.data.held_files import read_safely
 
+pytestmark = pytest.mark.slow
+
 TRY_LOCK = "import fcntl, sys; fcntl.lockf(open(sys.argv[1], 'a'), fcntl.LOCK_EX | fcntl.LOCK_NB)"
 
 
@@ -40,7 +42,6 @@ def test_declared_mentioned_and_side_files_stay_locked(locked):
     assert names.count(runner="inline", reuse=True, files=[locked]) == 1
 
 
-@pytest.mark.slow
 def test_uploaded_files_stay_locked(locked, common_cluster):
     with Cluster(common_cluster.path) as cluster:
         files = Dataset.read(locked, format="whole")

@@ -107,6 +107,7 @@ def test_no_more_than_one_pair_of_each_part_is_read_ahead() -> None:
     assert (operator.countOf(read, "a"), operator.countOf(read, "b")) == (3, 1)
 
 
+@pytest.mark.slow
 def test_merging_many_files_respects_the_open_file_limit(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

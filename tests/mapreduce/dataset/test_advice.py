@@ -180,18 +180,21 @@ def test_the_tables_name_nothing_that_exists_and_nothing_twice():
         assert not [keyword for keyword in accepted if messages._example(table, keyword)]
 
 
+@pytest.mark.slow
 def test_a_type_error_of_a_function_is_not_taken_for_a_wrong_argument(names):
     with pytest.raises(TypeError, match="has no len") as raised:
         Dataset.range(1).map(len).take(1)
     assert "ds.take" not in "".join(traceback.format_exception_only(raised.value))
 
 
+@pytest.mark.slow
 def test_statistics_of_whole_groups_still_work(names):
     groups = names["ds"].group_by("town")
     assert groups.max("key") == "Rome"
     assert groups.sum(lambda group: len(group[1])) == 2
 
 
+@pytest.mark.slow
 def test_a_dataset_is_an_iterable_without_a_length_for_other_libraries(names):
     numbers = Dataset.range(3)
     assert numbers
@@ -208,6 +211,7 @@ def test_a_dataset_is_an_iterable_without_a_length_for_other_libraries(names):
     assert pyarrow.table({"n": numbers})["n"].to_pylist() == [0, 1, 2]
 
 
+@pytest.mark.slow
 def test_a_subclass_keeps_its_own_methods_and_errors():
     class Mine(Dataset, abc.ABC):
         async def fetch(self): ...

@@ -15,6 +15,8 @@ from mapreduce.errors import JobError, JobFailed
 from tests.mapreduce import s3
 from tests.support.waiting import DEADLINE_S
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline"}
 PARTITIONS = {"overwrite": "partitions"}
 
@@ -39,7 +41,6 @@ def files_in(table):
 
 
 @pytest.mark.max_cases(slow=1)
-@pytest.mark.slow
 @pytest.mark.parametrize("format", ["parquet", "jsonlines:compress=gzip", "csv:compress=gzip"])
 def test_random_appends_and_partition_overwrites_match_a_dict_model(table, format):
     chance, days = random.Random(format), {1: [{"note": "first", "day": 1}]}
@@ -61,7 +62,6 @@ def test_lines_are_appended_to_an_output_without_partitions(table):
     assert read(table) == ["a", "a", "b"]
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(("no", "yes"), [("", "1"), (None, "yes"), ("0", "True")])
 def test_overwrite_and_append_accept_environment_variable_strings(table, no, yes):
     load(table, [{"day": 1, "n": 1}], overwrite=no)
@@ -95,7 +95,6 @@ def test_appended_csv_files_extend_the_header_of_the_table(table):
     assert [file.read_text().split() for file in table.glob("day=2/*")] == [["a,b,c", ",4,3"]]
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("row", "how", "said"),
     [
@@ -124,7 +123,6 @@ def test_column_type_may_change_when_all_its_files_are_replaced(table):
     assert read(table) == [{"sold": 1, "day": 1}, {"sold": 2, "late": False, "day": 2}]
 
 
-@pytest.mark.slow
 def test_append_adds_the_rows_of_reused_tasks(table, tmp_path):
     load(tmp_path / "in", [{"sold": 1, "day": day} for day in (1, 2)])
     for day in (1, 2, 1):
@@ -143,7 +141,6 @@ def test_a_job_that_fails_leaves_the_table_as_it_was(table):
     assert files_in(table) == before
 
 
-@pytest.mark.slow
 def test_finishing_job_keeps_uncommitted_files_of_concurrent_job(table):
     has_written, may_end = threading.Event(), threading.Event()
 
@@ -180,7 +177,6 @@ def test_partitioned_output_without_rows_reads_as_empty_dataset(table, how):
     assert Dataset.read(table).count(**INLINE) == 1
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("name", ["csv", "tsv"])
 @pytest.mark.parametrize("is_update", [False, True])
 def test_headerless_append_to_table_with_headers_is_refused(name, is_update, tmp_path):
@@ -216,7 +212,6 @@ def test_adding_a_partition_lists_existing_partitions_only_twice(table, monkeypa
     assert listed.count("day=1") == 2
 
 
-@pytest.mark.slow
 def test_s3_requests_for_new_partition_do_not_grow_with_partition_count(monkeypatch):
     table, requests, system = s3.new_folder(), [], type(s3.client())
     send = system._call_s3

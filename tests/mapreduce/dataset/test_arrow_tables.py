@@ -16,6 +16,8 @@ from mapreduce.data.columnar import vectors
 from mapreduce.data.formats.parquet.writing import ParquetEncoder
 from mapreduce.errors import JobError, JobFailed
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline", "max_attempts": 1}
 STAFF = pa.table(
     {
@@ -33,7 +35,6 @@ def in_own_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("count", [0, 3])
 def test_arrow_round_trip_keeps_values_and_types(count):
     table = STAFF.append_column("seen", pa.array([1, 2, 3], pa.timestamp("ns")))[:count]
@@ -58,7 +59,6 @@ def test_large_arrow_table_is_not_broadcast_in_a_join():
     assert large.join(large, on="id").small_sides() == [None]
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("verbs", "ids"),
     [
@@ -80,7 +80,6 @@ def test_explain_shows_rows_where_no_operation_gains_from_tables(capsys):
     assert "[rows] select(id) > map(str)" in capsys.readouterr().out
 
 
-@pytest.mark.slow
 def test_count_distinct_is_exact_for_group_larger_than_memory():
     numbers = Dataset.from_arrow(pa.table({"n": numpy.arange(90_000) % 40_000}), per_task=30_000)
     counts = numbers.aggregate(None, kinds=("n", "count_distinct"), rows="count")
@@ -101,7 +100,6 @@ def test_join_on_differently_named_keys_keeps_the_left_name():
         staff.join(staff, on={"boss": "id"}).collect(**INLINE)
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("broadcast", [True, False])
 @pytest.mark.parametrize(
     "keys",
@@ -118,7 +116,6 @@ def test_join_of_similar_key_types_that_never_match_fails(keys, broadcast):
         left.join(right, on="at", broadcast=broadcast).count(**INLINE)
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("key", ["id", "seen"])
 @pytest.mark.parametrize(
     "verb",
@@ -149,7 +146,6 @@ def test_row_width_estimate_includes_nested_values(wrap, kind):
     assert (vectors.widths_of([column], 3) // 100).tolist() == [50, 0, 0]
 
 
-@pytest.mark.max_cases(quick=1)
 @HAS_VIEWS
 @pytest.mark.parametrize("through_batches", [False, True])
 def test_sort_handles_string_view_and_binary_view_columns(through_batches):

@@ -8,6 +8,8 @@ import pytest
 from mapreduce import Dataset, Job
 from mapreduce.errors import JobError, JobFailed
 
+pytestmark = pytest.mark.slow
+
 PACKAGE = """
 import importlib.resources, pkgutil
 def by_resources(_): return (importlib.resources.files("tariffs") / "rates").read_text()
@@ -28,7 +30,6 @@ def test_show_escapes_names_and_values(capsys):
     assert capsys.readouterr().out == "a\\nb\\x07\n\\x1b\n"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("function", ["by_resources", "by_pkgutil", "broken"])
 def test_missing_package_data_error_suggests_modules_option(function, tmp_path, monkeypatch):
     (tmp_path / "tariffs").mkdir()

@@ -10,6 +10,8 @@ import pytest
 from mapreduce import Cluster, Dataset, Executable, Job
 from mapreduce.errors import JobError, JobFailed
 
+pytestmark = pytest.mark.slow
+
 SCANS = {"a.zip": b"no zip", "b.gz": gzip.compress(b"b"), "k=1/c 20240501.raw": b"c", "x/y/z": b""}
 
 
@@ -53,7 +55,6 @@ def test_task_receives_exact_temporary_copies_of_input_files(scans):
         assert Path(copy).name == Path(name).name and not Path(copy).parent.exists()
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(("given", "name"), [("scans/x/y/z", "z"), ("scans/x/*/z", "y/z")])
 def test_file_item_name_begins_at_first_wildcard_of_input_path(given, name):
     assert Dataset.read(given, format="files").map(loaded).take(2, runner="inline") == [(name, b"")]
@@ -97,7 +98,6 @@ def test_files_and_part_outputs_overwrite_each_other_and_keep_hidden_files():
     assert tree("other") == {"z": b""}
 
 
-@pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize(
     ("names", "error"),
     [
@@ -170,7 +170,6 @@ def test_string_as_file_content_is_refused():
         write([("a", "scans/a.zip")])
 
 
-@pytest.mark.slow
 def test_reused_output_files_keep_their_names_and_modification_times(scans):
     write(scans, reuse=True, task_per_file=True)
     written = Path("out/b.gz").stat().st_mtime_ns
@@ -182,7 +181,6 @@ def test_reused_output_files_keep_their_names_and_modification_times(scans):
     assert Path("out/b.gz").stat().st_mtime_ns == written < Path("out/a.zip").stat().st_mtime_ns
 
 
-@pytest.mark.slow
 def test_change_to_file_returned_by_path_prevents_reuse():
     for data in b"old", b"new":
         Path("source").write_bytes(data)
@@ -195,7 +193,6 @@ def test_change_to_file_returned_by_path_prevents_reuse():
 HIDDEN = ["_SUCCESS", "._b.raw", "_rejected-m-00000.jsonl", "_temporary/_a.raw", "x/_DSC1.raw"]
 
 
-@pytest.mark.slow
 def test_cluster_refuses_to_skip_hidden_data_files_in_uploads_and_store(common_cluster):
     put("scans", dict.fromkeys(HIDDEN, b"1"))
     copy = Job("copy", input_format="files", output_format="files", overwrite=True)

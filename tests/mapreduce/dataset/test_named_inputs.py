@@ -21,6 +21,8 @@ from mapreduce.errors import JobError, JobFailed
 from mapreduce.runners.local import inline
 from tests.mapreduce.data.inputs.places import place_of
 
+pytestmark = pytest.mark.slow
+
 HERE = {"runner": "inline"}
 REFUSED = JobError, JobFailed
 
@@ -52,7 +54,6 @@ SELECTED = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["store", "local", "file", "zip", "memory", "s3", "http"])
 def test_glob_selects_the_visible_files_of_matched_folders_once(kind, tmp_path):
     with place_of(kind, tmp_path) as place:

@@ -17,6 +17,8 @@ from mapreduce import Dataset, Items, Job
 from mapreduce.data.outputs import appends
 from mapreduce.errors import JobError, JobFailed
 
+pytestmark = pytest.mark.slow
+
 HERE = {"runner": "inline"}
 REFUSED = JobError, JobFailed
 OSLO = ZoneInfo("Europe/Oslo")
@@ -99,7 +101,6 @@ def test_record_applies_to_globs_subfolders_and_files(root, tmp_path):
         assert repr(rows) == "[{'zip': '20095', 'open': False, 'n': 1}]"
 
 
-@pytest.mark.slow
 def test_cluster_reads_the_record_in_the_store_and_of_an_upload(common_cluster, monkeypatch):
     monkeypatch.setenv("HOME", str(Path.cwd()))
     there = {"cluster": common_cluster.path}
@@ -119,7 +120,6 @@ def test_output_is_recognized_behind_a_chained_url(url, tmp_path):
     assert Dataset.read(url.format(tmp_path)).collect(**HERE) == rows
 
 
-@pytest.mark.slow
 def test_cluster_recognizes_an_uploaded_output(common_cluster):
     rows = [{"note": None, "path": "old\\new"}]
     Dataset.from_items(rows).write("t", format="tsv", **HERE)
@@ -127,7 +127,6 @@ def test_cluster_recognizes_an_uploaded_output(common_cluster):
         assert Dataset.read(path).collect(cluster=common_cluster.path) == rows
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("below", ["day=5", "day=5/*.parquet", "day=5/part-00000.parquet"])
 def test_upload_keeps_the_partition_columns_above_the_input(common_cluster, below):
     rows = [{"n": 0, "zip": "20095", "day": 5}]

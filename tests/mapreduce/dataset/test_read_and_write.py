@@ -15,6 +15,8 @@ import pytest
 from mapreduce import Dataset, Job
 from mapreduce.errors import JobError
 
+pytestmark = pytest.mark.slow
+
 INLINE: Any = {"runner": "inline"}
 ROWS = [{"id": "1", "name": "ann, b"}, {"id": "2", "name": "bo"}, {"id": "3", "name": "cy"}]
 
@@ -45,7 +47,6 @@ def test_large_files_are_split_as_their_formats_allow(tmp_path: Path) -> None:
     assert Dataset.read(tmp_path).collect(split_bytes=1000, **INLINE) == rows * 3
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "items"),
     [
@@ -68,7 +69,6 @@ def test_a_union_of_a_file_with_itself_has_its_lines_twice(tmp_path: Path) -> No
     assert lines.union(lines, Dataset.read(tmp_path)).collect(**INLINE) == ["x"] * 3
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "name", ["o.csv", "o.tsv", "o.jsonl", "o.parquet", "o.csv.gz", "o.json.xz"]
 )
@@ -90,7 +90,6 @@ class Town:
     name: str
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("items", "name", "content"),
     [
@@ -140,7 +139,6 @@ def test_csv_row_with_new_field_fails_instead_of_losing_the_field(tmp_path: Path
     assert written(tmp_path / "o") == b"a,b\n1,\n2,3\n"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("items", "name", "rows"),
     [
@@ -158,7 +156,6 @@ def test_non_dict_items_are_written_to_default_or_named_parquet_columns(
     assert pyarrow.parquet.read_table(tmp_path / "out").to_pylist() == rows
 
 
-@pytest.mark.slow
 def test_pickle_output_keeps_any_item_and_is_readable_by_jobs(tmp_path: Path) -> None:
     items = [("a", 1), (None, 2), Point(1, 2), [1, 2], None, Town("Rome"), (1, 2, 3)]
     Dataset.from_items(items).write(tmp_path / "out", format="pickle", **INLINE)
@@ -168,7 +165,6 @@ def test_pickle_output_keeps_any_item_and_is_readable_by_jobs(tmp_path: Path) ->
     assert result[:2] == items[:2] == Dataset.read(result).take(2, **INLINE)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", [None, "jsonlines", "csv"])
 def test_partition_columns_become_folders_and_are_read_back(name: Any, tmp_path: Path) -> None:
     rows = [{"town": "Oslo", "year": 2023}, {"town": "Rome", "year": 2024}]
@@ -224,7 +220,6 @@ def test_map_batches_over_lists_may_return_a_data_frame() -> None:
     assert framed.collect(**INLINE) == [{"n": 0}, {"n": 1}]
 
 
-@pytest.mark.slow
 def test_to_pandas_keeps_values_and_applies_column_names() -> None:
     frame = pandas.DataFrame({"id": [2**60 + 1, 2], "at": pandas.to_datetime(["2024", "2025"])})
     rows = Dataset.from_pandas(frame)

@@ -25,7 +25,7 @@ def rows_of(path, **options):
     return Dataset.read(path, **options).to_arrow(**HERE).to_pylist()
 
 
-@pytest.mark.max_cases(quick=2)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "options"),
     [
@@ -47,6 +47,7 @@ def test_format_suggested_by_error_reads_the_file(both_paths, text, options):
     assert rows_of("in.csv", format=advised) == ROWS
 
 
+@pytest.mark.slow
 def test_format_suggested_by_error_keeps_partition_columns():
     Path("in/year=2024").mkdir(parents=True)
     Path("in/year=2024/a.csv").write_text("name,town\nann,Oslo\nbo\n")
@@ -64,6 +65,7 @@ def test_suggested_encoding_option_keeps_the_file_format(path, text, item):
     assert Dataset.read(path, format=advised).collect(**HERE) == [item]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delimiter", ";|\t")
 @pytest.mark.parametrize("last_name", ["note", "price, EUR"])
 def test_wrong_delimiter_is_reported_despite_pad_option(both_paths, delimiter, last_name):
@@ -78,6 +80,7 @@ def test_pad_option_accepts_explicit_delimiter_without_checking(name):
     assert rows_of("in", format=f"{name}:header=a,b:pad=yes")[1] == {"a": "3;4", "b": None}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delimiter", ",;")
 def test_format_suggested_for_missing_header_keeps_all_rows(delimiter):
     Path("in.csv").write_text("1,1\n2,3\n4,5\n".replace(",", delimiter))
@@ -91,6 +94,7 @@ def test_row_with_extra_fields_fails_despite_pad_option():
         rows_of("in.csv", format="csv:pad=yes")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["csv:multiline=no:delimiter=tab", "tsv"])
 def test_explicit_header_names_apply_to_every_split(both_paths, name):
     Path("in").write_text("\n" + "".join(f"{n}\tx\n" for n in range(30)))
@@ -106,6 +110,7 @@ def test_header_option_needs_comma_and_distinct_non_empty_names():
             Dataset.read("in.csv", format=f"csv:header={header}")
 
 
+@pytest.mark.slow
 def test_with_columns_call_suggested_for_nested_field_works():
     events = Dataset.from_items([{"order": {"by": name}} for name in "aba"], per_task=3)
     for failing in events.count_by("order.by"), events.select("order.by"):
@@ -113,6 +118,7 @@ def test_with_columns_call_suggested_for_nested_field_works():
         assert dict(eval(f"events.{call}").count_by("order.by").collect(**HERE)) == {"a": 2, "b": 1}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("pattern", "program"),
     [(r"(columns=\[.*?\])", "Dataset.read('in.jsonl', {})"), (r"(map\(.*\}\))", "events.{}")],
@@ -125,6 +131,7 @@ def test_fix_suggested_for_optional_fields_writes_every_field(pattern, program):
     assert Path("out.csv/part-00000.csv").read_text() == "a,b,c\nx,,\n,y,\n,,z\n"
 
 
+@pytest.mark.slow
 def test_jsonl_is_a_format_name():
     Dataset.from_items(ROWS).write("out", format="jsonl", partition_by="name", **HERE)
     assert rows_of("out", format="jsonl:hive=yes") == ROWS

@@ -14,6 +14,8 @@ from mapreduce.engine.plan import plan_version
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.runners import result_inputs
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline"}
 
 

@@ -11,6 +11,8 @@ import pytest
 from mapreduce import Dataset, Job
 from tests.support.paths import ROOT
 
+pytestmark = pytest.mark.slow
+
 PROGRAM = """
 from collections.abc import AsyncIterator
 from typing import Any, assert_type
@@ -63,7 +65,6 @@ Job("words", maper=Mapper)  # type: ignore[arg-type]
 """
 
 
-@pytest.mark.slow
 def test_mypy_infers_item_types_through_a_pipeline(tmp_path: Path) -> None:
     pytest.importorskip("mypy")
     (tmp_path / "program.py").write_text(PROGRAM)

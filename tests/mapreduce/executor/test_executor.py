@@ -18,6 +18,8 @@ from tests.mapreduce.bench import Bench, alive
 from tests.mapreduce.task_specs import map_order
 from tests.support.waiting import DEADLINE_S, wait_until
 
+pytestmark = pytest.mark.slow
+
 
 def test_executor_returns_the_task_result_and_reuses_the_process(bench: Bench) -> None:
     lines = bench.folder / "lines"
@@ -74,7 +76,6 @@ def test_traceback_of_generator_mapper_omits_engine_frames(bench: Bench) -> None
     assert error.splitlines()[1].strip() == 'File "job.py", line 4, in map'
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "statement", ["sys.exit(3)", "raise KeyboardInterrupt", "raise SystemExit"]
 )
@@ -99,7 +100,6 @@ def test_missing_input_is_named_in_the_last_line_of_the_error(bench: Bench) -> N
     assert "gone" in bench.done.get(timeout=DEADLINE_S).error.splitlines()[-1]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("statement", "manner"),
     [
@@ -122,7 +122,6 @@ def test_crash_is_reported_and_the_slot_stays_usable(
     assert bench.run("pass", number=2).error == ""
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "numbers",
     [Dataset.range(6, per_task=2), Dataset.from_items(range(6), per_task=2)],
@@ -142,7 +141,6 @@ def test_crash_is_detected_although_a_grandchild_keeps_the_pipes_open(bench: Ben
     wait_until(lambda: not alive(pid), "the end of the child")
 
 
-@pytest.mark.slow
 def test_process_is_replaced_after_its_helper_process_was_killed() -> None:
     def process_id(number):
         if number == 1:
@@ -180,7 +178,6 @@ def test_long_task_output_is_truncated_to_its_tail(bench: Bench) -> None:
     assert outcome.output.endswith("line 99999\n")
 
 
-@pytest.mark.slow
 def test_kill_ends_an_endless_loop_without_reporting_an_outcome(bench: Bench) -> None:
     phase, order = bench.order(f"{bench.tell('pid', 'os.getpid()')}\nwhile True: pass")
     bench.executor.start(phase, order)
@@ -209,7 +206,6 @@ def test_kill_ends_grandchildren_too(bench: Bench) -> None:
     wait_until(lambda: not any(map(alive, pids)), "the end of the grandchildren")
 
 
-@pytest.mark.slow
 def test_an_attempt_that_waits_for_a_slot_can_be_killed(bench: Bench) -> None:
     busy = bench.order(f"{bench.tell('busy', '1')}\ntime.sleep(600)")
     waiting = bench.order("print('never')", job="waiting")
@@ -242,7 +238,6 @@ def test_slots_run_at_the_same_time(tmp_path: Path) -> None:
         assert [bench.done.get(timeout=DEADLINE_S).error for _ in range(2)] == ["", ""]
 
 
-@pytest.mark.slow
 def test_closing_the_executor_kills_running_tasks(tmp_path: Path) -> None:
     bench = Bench(tmp_path)
     with bench.executor:
@@ -268,7 +263,6 @@ time.sleep(600)
 """
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("are_stopped", [False, True], ids=["running", "being ended"])
 def test_killed_executor_leaves_no_descendants_or_scratch_folders(
     tmp_path: Path, are_stopped: bool
@@ -340,7 +334,6 @@ def test_error_with_undecodable_file_name_is_reported(bench: Bench) -> None:
     assert r"ValueError: caf\udce9.txt" in outcome.error
 
 
-@pytest.mark.slow
 @pytest.mark.spawns
 def test_job_ends_in_program_that_blocks_sigchld() -> None:
     program = (

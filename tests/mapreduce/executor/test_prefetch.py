@@ -1,5 +1,7 @@
 """Tests that a worker prefetches only short tasks, and can return them to the master."""
 
+import pytest
+
 from mapreduce.engine.scheduling.events import (
     AttemptId,
     AttemptReturned,
@@ -52,6 +54,7 @@ def test_single_long_task_suspends_prefetching_temporarily() -> None:
     assert window.size(slots=1) == PREFETCH_LIMIT
 
 
+@pytest.mark.slow
 def test_task_prefetched_behind_a_long_task_is_returned(bench: Bench) -> None:
     phase, long = bench.order(f"{bench.tell('runs', '1')}\ntime.sleep(600)")
     _, waiting = bench.order("pass", index=1)
@@ -67,6 +70,7 @@ def test_task_prefetched_behind_a_long_task_is_returned(bench: Bench) -> None:
     assert bench.executor.running == (long.attempt,)
 
 
+@pytest.mark.slow
 def test_prefetching_starts_after_short_tasks_and_stops_during_a_long_task(bench: Bench) -> None:
     assert bench.executor.prefetch == 0
     for number in range(1, 60):

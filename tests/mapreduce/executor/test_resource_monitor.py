@@ -13,6 +13,8 @@ from mapreduce.engine.processes.worker_limits import WorkerLimits
 from mapreduce.executor.resource_monitor import ResourceMonitor
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 
 class Task:
     """A stand-in for a task process, backed by a real process that sleeps."""

@@ -22,7 +22,10 @@ from tests.mapreduce.executor.programs import program
 from tests.mapreduce.executor.warm.notebook import Notebook
 from tests.support.waiting import DEADLINE_S, wait_until
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="does not apply: only Linux forks")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(sys.platform != "linux", reason="does not apply: only Linux forks"),
+]
 
 TEMPLATE = "os.getppid()"
 
@@ -52,7 +55,6 @@ def lower_a_limit(notebook: Notebook) -> None:
     ],
     ids=["environment", "folder", "path", "limit", "package"],
 )
-@pytest.mark.slow
 def test_template_process_is_replaced_when_the_programs_environment_changes(
     notebook: Notebook, change
 ) -> None:
@@ -68,7 +70,6 @@ def test_template_process_is_reused_after_a_user_module_is_added(notebook: Noteb
     assert notebook.run(f"{TEMPLATE}, __import__('fresh').VALUE")[1] == (template, 7)
 
 
-@pytest.mark.slow
 def test_least_recently_used_template_process_is_evicted(notebook: Notebook) -> None:
     notebook.patch.setattr(pool, "MAX_TEMPLATES", 2)
     one, two, again, three = (
@@ -78,7 +79,6 @@ def test_least_recently_used_template_process_is_evicted(notebook: Notebook) -> 
     assert [psutil.pid_exists(pid) for pid in (one, two, three)] == [True, False, True]
 
 
-@pytest.mark.slow
 def test_idle_template_process_exits_and_is_replaced_for_the_next_action(
     notebook: Notebook,
 ) -> None:
@@ -91,7 +91,6 @@ def test_idle_template_process_exits_and_is_replaced_for_the_next_action(
     assert notebook.run(TEMPLATE)[1] != template
 
 
-@pytest.mark.slow
 def test_fork_inherits_no_descriptors_or_signal_handlers_from_its_template(bench: Bench) -> None:
     show = (
         "links = [os.path.realpath(f'/proc/self/fd/{fd}') for fd in os.listdir('/proc/self/fd')]\n"
@@ -104,7 +103,6 @@ def test_fork_inherits_no_descriptors_or_signal_handlers_from_its_template(bench
     assert forked == spawned != ""
 
 
-@pytest.mark.slow
 def test_environment_variable_selects_the_process_start_method(notebook: Notebook) -> None:
     notebook.patch.setenv(launching.START_METHOD, "spawn")
     assert notebook.run(TEMPLATE)[1] == os.getpid()
@@ -129,7 +127,6 @@ def test_killing_a_template_process_ends_its_forks_but_slot_stays_usable(bench: 
     assert bench.run("print('next')", number=2).output == "next\n"
 
 
-@pytest.mark.slow
 def test_suspended_template_process_does_not_block_tasks(bench: Bench) -> None:
     stop = "os.kill(os.getppid(), signal.SIGSTOP)"
     assert "exit code 3" in bench.run(f"{stop}\nos._exit(3)").error
@@ -144,13 +141,11 @@ def with_import(notebook: Notebook, text: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["os.abort()", "raise SystemExit", "raise ImportError"])
-@pytest.mark.slow
 def test_a_library_that_breaks_the_template_fails_no_job(notebook: Notebook, text: str) -> None:
     with_import(notebook, text)
     assert [notebook.run("7")[1] for _ in range(2)] == [7, 7]
 
 
-@pytest.mark.slow
 def test_output_of_preloaded_imports_does_not_appear_in_task_output(
     notebook: Notebook, capsys
 ) -> None:
@@ -159,7 +154,6 @@ def test_output_of_preloaded_imports_does_not_appear_in_task_output(
     assert "noise" not in capsys.readouterr().err
 
 
-@pytest.mark.slow
 def test_action_can_be_interrupted_while_its_template_process_imports(notebook: Notebook) -> None:
     begun, gate = notebook.home / "begun", notebook.home / "gate"
     wait = f"while not os.path.exists({str(gate)!r}): time.sleep(0.01)"
@@ -176,7 +170,6 @@ def test_action_can_be_interrupted_while_its_template_process_imports(notebook: 
     assert not (notebook.home / "ran").exists()
 
 
-@pytest.mark.slow
 def test_the_time_limit_of_a_task_does_not_cover_the_imports_of_its_template(notebook, bench):
     gate = notebook.home / "gate"
     with_import(notebook, f"while not os.path.exists({str(gate)!r}): time.sleep(0.01)")
@@ -187,7 +180,6 @@ def test_the_time_limit_of_a_task_does_not_cover_the_imports_of_its_template(not
     assert "time limit" in bench.done.get(timeout=DEADLINE_S).error
 
 
-@pytest.mark.slow
 def test_crashed_fork_reports_its_peak_memory(bench: Bench) -> None:
     outcome = bench.run("data = b'x' * (300 << 20)\nos.abort()")
     assert "SIGABRT" in outcome.error
@@ -214,7 +206,6 @@ def test_libraries_are_preloaded_only_for_pickled_jobs_without_own_packages(
     assert imports.of_libraries(spec) == ({"numpy"} if has_numpy else set())
 
 
-@pytest.mark.slow
 def test_library_preloaded_for_one_job_is_not_loaded_in_other_jobs(bench, monkeypatch):
     def has_numpy(job: str, *libraries: str) -> bool:
         monkeypatch.setattr(imports, "of_libraries", lambda _: frozenset(libraries))
@@ -242,7 +233,6 @@ def test_template_preloads_libraries_that_the_program_imports_or_formats_need(
     assert printed.splitlines() == ["", "numpy", "numpy pandas pyarrow"]
 
 
-@pytest.mark.slow
 def test_action_with_memory_limit_preloads_pandas(tmp_path: Path) -> None:
     printed = program(
         tmp_path,
@@ -258,7 +248,6 @@ def test_action_with_memory_limit_preloads_pandas(tmp_path: Path) -> None:
     assert printed.split() == ["0", "1"]
 
 
-@pytest.mark.slow
 def test_actions_on_tables_preload_pandas_only_after_a_task_imported_it(tmp_path: Path) -> None:
     printed = program(
         tmp_path,
@@ -349,7 +338,6 @@ def test_preloaded_libraries_work_in_forks_and_draw_distinct_random_numbers(tmp_
     assert printed.split() == ["True"] * 7
 
 
-@pytest.mark.slow
 def test_word_count_imports_no_engine_module_after_the_fork(tmp_path: Path) -> None:
     """An import after the fork would slow down every process of every action."""
     (tmp_path / "book.txt").write_text("to be or not to be\n")
@@ -367,7 +355,6 @@ def test_word_count_imports_no_engine_module_after_the_fork(tmp_path: Path) -> N
     assert printed == "[]\n"
 
 
-@pytest.mark.slow
 def test_job_survives_a_full_fork_request_socket_while_template_imports(notebook: Notebook) -> None:
     gate, fork = notebook.home / "gate", pool.fork
     with_import(notebook, f"while not os.path.exists({str(gate)!r}): time.sleep(0.01)")

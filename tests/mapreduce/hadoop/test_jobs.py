@@ -40,8 +40,9 @@ from mapreduce.hadoop.settings import Settings
 from tests.mapreduce.hadoop.jobs import COUNTS, LINES, Sum, Words, counting, output
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 def test_hadoop_word_count_example_counts_words(book: Path) -> None:
     job = hadoop_wordcount.word_count(runner="inline")
     job.set_num_reduce_tasks(3)
@@ -131,7 +132,6 @@ def test_keys_that_compare_equal_share_a_group_and_a_partition(book: Path) -> No
     ]
 
 
-@pytest.mark.slow
 def test_custom_partitioner_and_sort_comparator_determine_output_order(book: Path) -> None:
     job = counting(book)
     job.set_partitioner_class(Lengths)
@@ -162,7 +162,6 @@ class AsTheyCome(Reducer):
             context.write(key, value)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("backwards", [False, True])
 @pytest.mark.parametrize("combiner", [None, AsTheyCome])
 def test_a_partitioner_sees_the_value_of_each_pair(
@@ -187,7 +186,6 @@ def test_a_partitioner_sees_the_value_of_each_pair(
     ]
 
 
-@pytest.mark.slow
 def test_partitioner_is_not_called_with_a_single_reducer(book: Path) -> None:
     job = counting(book)
     job.set_partitioner_class(ByValue)
@@ -310,7 +308,6 @@ class FailingSum(LogsCleanup, Sum):
             raise ValueError("no or")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("then", ["", "no connection"], ids=["it goes well", "it fails too"])
 @pytest.mark.parametrize(("mapper", "reducer"), [(FailingWords, Sum), (Words, FailingSum)])
 def test_cleanup_runs_after_map_or_reduce_fails_and_the_first_error_is_raised(
@@ -386,7 +383,6 @@ WRONG_WRITES: dict[str, tuple[Callable[[Any], None], str]] = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("write", "message"), WRONG_WRITES.values(), ids=WRONG_WRITES.keys())
 def test_writing_a_wrong_type_raises_an_error_that_names_the_input_record(
     book: Path, write: Callable[[Any], None], message: str
@@ -458,7 +454,6 @@ def test_map_only_job_with_null_writable_values_writes_only_keys(book: Path) -> 
 # Several inputs, outputs and jobs ----------------------------------------------------------------
 
 
-@pytest.mark.slow
 def test_job_supports_multiple_inputs_and_named_outputs(book: Path) -> None:
     class Pairs(Mapper):
         def map(self, key, value, context):
@@ -582,7 +577,6 @@ class Waits(Mapper):
         super().map(key, value, context)
 
 
-@pytest.mark.slow
 def test_map_progress_includes_the_partial_progress_of_a_running_task(book: Path) -> None:
     go = book.parent / "go"
     job = counting(book, mapper=Waits, runner="local", processes=1, configuration={"go": go})
@@ -602,7 +596,6 @@ class Divides(Mapper):
         context.write(Text("a"), IntWritable(1 // 0))
 
 
-@pytest.mark.slow
 def test_killed_local_job_leaves_no_output(book: Path) -> None:
     job = counting(book, mapper=Endless, runner="local", processes=1)
     assert job.status is None
@@ -617,7 +610,6 @@ def test_killed_local_job_leaves_no_output(book: Path) -> None:
     assert not (book.parent / "out").exists()
 
 
-@pytest.mark.slow
 def test_interrupted_job_control_kills_its_local_jobs(book: Path, monkeypatch) -> None:
     def interrupt(seconds: float) -> None:
         raise KeyboardInterrupt
@@ -648,7 +640,6 @@ for name, mapper in {"copies": Mapper, "divides": Divides}.items():
 """
 
 
-@pytest.mark.slow
 def test_jobs_that_nobody_waits_for_write_their_output_or_log_their_error(tmp_path: Path) -> None:
     (tmp_path / "book").write_text("to be\n")
     program = [sys.executable, "-c", NOT_WAITING]
@@ -658,7 +649,6 @@ def test_jobs_that_nobody_waits_for_write_their_output_or_log_their_error(tmp_pa
     assert "ZeroDivisionError" in log
 
 
-@pytest.mark.slow
 def test_failed_local_job_reports_the_mapper_exception(book: Path) -> None:
     configuration = {"mapreduce.map.maxattempts": "1"}
     job = counting(book, mapper=Divides, configuration=configuration, runner="local", processes=1)

@@ -111,6 +111,7 @@ def test_hadoop_property_sets_the_equivalent_job_option(
     assert getattr(Job(configuration=given).to_job(), option) == value
 
 
+@pytest.mark.slow
 def test_last_setting_of_the_reducer_count_wins(book: Path) -> None:
     job = counting(book, configuration={"mapreduce.job.reduces": 5})
     job.configuration.set("mapred.reduce.tasks", 3)
@@ -138,6 +139,7 @@ def test_minimum_split_size_overrides_a_smaller_maximum(tmp_path: Path) -> None:
         assert job.find_counter("tasks", "run") == tasks
 
 
+@pytest.mark.slow
 def test_compressed_output_with_a_custom_separator_can_be_read_back(book: Path) -> None:
     given = {
         "mapred.textoutputformat.separator": ":",
@@ -221,6 +223,7 @@ def test_every_hadoop_job_property_is_documented_or_refused() -> None:
     assert OPTIONS.keys() <= named
 
 
+@pytest.mark.slow
 def test_task_configuration_contains_task_and_user_properties(book: Path) -> None:
     class Tells(Words):
         def cleanup(self, context):

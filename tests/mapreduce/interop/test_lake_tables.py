@@ -18,6 +18,8 @@ from mapreduce.errors import JobError
 from mapreduce.runners.cluster import input_copies, local_inputs
 from tests.mapreduce.data.inputs import places
 
+pytestmark = pytest.mark.slow
+
 deltalake = pytest.importorskip("deltalake")
 
 INLINE = {"runner": "inline"}
@@ -95,7 +97,6 @@ def test_delta_table_in_the_store_or_at_a_url_lists_its_current_files(kind, tabl
     assert names == {uri.rpartition("/")[2] for uri in deltalake.DeltaTable(table).file_uris()}
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("scheme", ["", "file://"])
 def test_delta_table_folder_can_be_named_like_a_partition(table, changed, scheme):
     table = table.rename(table.with_name("shop=x"))
@@ -104,13 +105,11 @@ def test_delta_table_folder_can_be_named_like_a_partition(table, changed, scheme
     assert read(f"{scheme}{table}/town=Rome") == [row for row in rows if row["town"] == "Rome"]
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("cache", ["simplecache", "filecache"])
 def test_delta_table_behind_a_cache_is_read_in_its_current_version(table, changed, cache):
     assert read(f"{cache}::file://{table}") == changed
 
 
-@pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize("scheme", ["", "file://"])
 @pytest.mark.parametrize("link", ["latest", "links/latest", "lake/t/town=latest"])
 def test_link_to_a_partition_of_a_delta_table_reads_its_current_rows(
@@ -132,7 +131,6 @@ def test_delta_table_is_read_through_links_to_it_and_to_another_disk(table, chan
     assert read(tmp_path / "link") == read(f"{tmp_path}/link/../t") == changed
 
 
-@pytest.mark.max_cases(quick=3)
 @pytest.mark.parametrize("kind", ["local", "store", "memory", "file", "s3", "http", "ftp"])
 @pytest.mark.parametrize("name", ["", "a/*/*/*.parquet"])
 def test_delta_log_is_found_in_any_folder_between_the_input_and_a_file(kind, name, tmp_path):
@@ -201,7 +199,6 @@ def empty(request, table):
     return table.with_name("new")
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("options", [{}, {"format": "parquet"}, {"partitions": {"town": "Rome"}}])
 def test_empty_delta_table_keeps_its_column_types(empty, options, tmp_path):
     Dataset.read(empty, **options).sort("id").write(tmp_path / "out", format="parquet", **INLINE)
@@ -216,7 +213,6 @@ def test_date_and_boolean_partitions_keep_their_types_in_an_emptied_table(tmp_pa
     assert Dataset.read(tmp_path).to_arrow(**INLINE) == rows[:0]
 
 
-@pytest.mark.slow
 def test_empty_delta_table_behaves_like_an_empty_parquet_file(empty, tmp_path):
     def seen(path):
         whole = Dataset.read(path)
@@ -229,7 +225,6 @@ def test_empty_delta_table_behaves_like_an_empty_parquet_file(empty, tmp_path):
     assert list(seen(empty)) == list(seen(tmp_path / "none.parquet"))
 
 
-@pytest.mark.max_cases(quick=1)
 def test_empty_delta_table_yields_no_records_with_any_read_option(empty, monkeypatch):
     assert (
         read(f"file://{empty}") == read(empty, format="files") == read(empty, columns=["id"]) == []
@@ -238,7 +233,6 @@ def test_empty_delta_table_yields_no_records_with_any_read_option(empty, monkeyp
     assert empty.name != "new" or read(empty) == []
 
 
-@pytest.mark.slow
 def test_cluster_reads_an_empty_delta_table_from_local_disk_and_the_store(empty, common_cluster):
     with Cluster(common_cluster.path) as cluster:
         for path in filter(lambda path: path.is_file(), empty.rglob("*")):

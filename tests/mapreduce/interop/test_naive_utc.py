@@ -9,6 +9,8 @@ import pytest
 from mapreduce import Dataset, Job, Mapper
 from mapreduce.data.formats.parquet import writing
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline"}
 AT = datetime(2024, 3, 31, 1, 30, 0, 1)
 ROWS = [{"id": number, "at": AT if number else None, "all": [AT]} for number in range(3)]
@@ -43,7 +45,6 @@ PIPELINES = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", PIPELINES)
 def test_dataset_writes_int96_timestamps_as_utc_and_reads_them_as_naive(name, events, tmp_path):
     for source, copy in (events, tmp_path / "once"), (tmp_path / "once", tmp_path / "twice"):
@@ -59,7 +60,6 @@ class Tables(Mapper):
         return pa.table({"key": table["id"], "value": table.to_struct_array()})
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(("mapper", "reducers"), [(None, 0), (None, 5), (Tables, 0), (Tables, 2)])
 def test_job_writes_int96_timestamps_as_utc_and_reads_them_as_naive(
     mapper, reducers, events, tmp_path
@@ -82,7 +82,6 @@ def test_parts_rewritten_to_a_wider_schema_keep_utc_timestamps(events, tmp_path,
     assert [row["at"] for row in read(tmp_path / "out")] == [None, AT, AT, AT]
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("begins_naive", [False, True])
 def test_appending_keeps_the_timestamp_type_of_the_existing_table(begins_naive, events, tmp_path):
     both = [Dataset.read(events), Dataset.from_items(ROWS)]

@@ -36,6 +36,7 @@ def test_partition_folder_names_percent_encode_only_ascii_characters(tmp_path):
     assert [path.name for path in tmp_path.glob("v=*")] == ["v=São%20Paulo%2F東京"]
 
 
+@pytest.mark.slow
 def test_encoded_and_unencoded_folder_names_are_the_same_partition(tmp_path):
     table = table_with(tmp_path, ["Z%C3%BCrich", "K%C3%B6ln"])
     write(table, [{"v": "Zürich", "n": 2}], append=True)
@@ -45,11 +46,13 @@ def test_encoded_and_unencoded_folder_names_are_the_same_partition(tmp_path):
     assert not (table / "v=Z%C3%BCrich").exists()
 
 
+@pytest.mark.slow
 def test_overwrite_does_not_report_a_reencoded_partition_as_deleted(tmp_path, capsys):
     write(table_with(tmp_path, ["K%C3%B6ln", "Rome"]), [{"v": "Köln", "n": 2}], overwrite=True)
     assert "no rows: v=Rome;" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("folders", "values"),
     [
@@ -71,6 +74,7 @@ def test_partition_folder_named_null_is_none_only_in_an_integer_column(folders, 
 MAY = "2024-05-01"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("value", "read_back"),
     [
@@ -131,6 +135,7 @@ def test_partition_filter_refuses_to_compare_naive_and_aware_times(folder, zone,
         read(table_with(tmp_path, [folder]), partitions={"v": datetime(2024, 5, 1, tzinfo=zone)})
 
 
+@pytest.mark.slow
 def test_empty_string_partition_round_trips_with_a_warning_about_spark(tmp_path, capsys):
     rows = [{"n": 0, "v": ""}, {"n": 1, "v": None}]
     write(tmp_path / "without", rows[1:])
@@ -148,6 +153,7 @@ def test_partition_value_can_end_like_a_hadoop_folder_marker(pattern, tmp_path):
     assert [row["v"] for row in read(f"{table}{pattern}")] == ["a", "b_$folder$"]
 
 
+@pytest.mark.slow
 def test_column_that_only_another_read_turns_into_strings_must_be_declared(tmp_path, capsys):
     numbers, words = tmp_path / "numbers", tmp_path / "words"
     for table, value in (numbers, 5), (words, "unknown"):

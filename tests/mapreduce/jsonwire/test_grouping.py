@@ -28,6 +28,7 @@ def lines_by_reducer(lines: list[bytes], count: int) -> list[list[bytes]]:
     return dealt
 
 
+@pytest.mark.slow
 @given(LINES, st.integers(1, 4))
 def test_each_key_goes_to_one_reducer_and_keys_are_spread_evenly(
     lines: list[bytes], count: int
@@ -111,6 +112,7 @@ def test_unreadable_file_raises_an_error_that_names_the_sort_command(group, tmp_
         files.group(["sorted_0"], ["input_0"], "scratch")
 
 
+@pytest.mark.slow
 def test_grouping_falls_back_to_python_if_the_sort_command_lacks_options(
     group, monkeypatch, tmp_path
 ) -> None:

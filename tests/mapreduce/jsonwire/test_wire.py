@@ -60,6 +60,7 @@ def on_a_site(play: Callable[[Site], Awaitable[None]], listening: bool = True) -
     asyncio.run(run())
 
 
+@pytest.mark.slow
 def test_small_and_large_messages_arrive_intact_and_in_order() -> None:
     async def play(site: Site) -> None:
         sent = [BIG, Shutdown(), BIG, *(NewSortJob([], str(i), 7) for i in range(50))]

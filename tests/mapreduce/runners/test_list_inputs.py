@@ -40,6 +40,7 @@ def test_list_items_become_numbered_records_in_order(
     assert map_tasks(result) == tasks
 
 
+@pytest.mark.slow
 def test_list_input_is_read_as_items_unless_it_contains_paths(tmp_path: Path) -> None:
     (tmp_path / "a").write_text("x\n")
     (tmp_path / "b").write_text("y\n")
@@ -59,6 +60,7 @@ def test_two_identical_list_inputs_are_both_read() -> None:
     assert [item for _, item in Job("copy").run([1, 2], [1, 2], runner="inline")] == [1, 2, 1, 2]
 
 
+@pytest.mark.slow
 def test_input_path_of_items_is_determined_by_their_content() -> None:
     def paths(items: list[int]) -> list[str]:
         spec, _ = Job("copy")._pickled(items, output="out", as_objects=True)
@@ -227,6 +229,7 @@ def test_automatic_reducer_count_scales_with_the_input_size(
     assert pairs == [(number, reducers) for number in range(lines)]
 
 
+@pytest.mark.slow
 def test_automatic_reducer_count_scales_with_the_previous_steps_output() -> None:
     grow = Step(mapper=lambda number: [(number, bytes(900_000))])
     job = Job("auto", steps=[grow, Step(reducer="count", reducers="auto")])

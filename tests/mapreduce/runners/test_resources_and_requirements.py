@@ -97,6 +97,7 @@ def test_env_variables_reach_external_programs_and_are_masked_in_messages():
     assert SECRET not in result.stderr + Path("out/_SUCCESS").read_text()
 
 
+@pytest.mark.slow
 def test_a_job_file_names_a_variable_and_the_command_gives_its_value():
     Path("job.py").write_text(
         "import os, mapreduce\n"

@@ -59,6 +59,7 @@ def test_to_pandas_says_how_to_install_missing_pandas(result, monkeypatch):
         result.to_pandas()
 
 
+@pytest.mark.slow
 def test_result_reads_its_own_files_after_a_change_of_directory(tmp_path, monkeypatch):
     results = []
     for number in "12":

@@ -153,6 +153,7 @@ def mutable_parts(value, found):
     return found
 
 
+@pytest.mark.slow
 @given(graphs())
 def test_snapshot_has_the_same_structure_but_no_mutable_part_of_the_original(value):
     for kept in (snapshots.snapshot(value), snapshots.python_snapshot(value)):
@@ -163,6 +164,7 @@ def test_snapshot_has_the_same_structure_but_no_mutable_part_of_the_original(val
         assert copies.keys().isdisjoint(originals)
 
 
+@pytest.mark.slow
 @given(graphs(), st.sampled_from([list, tuple]))
 def test_compiled_snapshot_shares_the_same_parts_as_python(parts, kind):
     value = kind(parts)
@@ -176,6 +178,7 @@ def test_snapshot_preserves_a_part_that_only_the_value_refers_to_twice(snapshot)
     assert kept["pair"][0] is kept["pair"][1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wrap", [lambda part: [part], lambda part: (part,), Box, Frozen, Slots])
 def test_snapshot_of_a_very_deep_value_does_not_overflow_the_stack(snapshot, wrap):
     value = innermost = []

@@ -17,6 +17,8 @@ from tests.simulation.jobs.plan import Plan, diamond
 from tests.simulation.jobs.world import Run, World, simulate
 from tests.support import lengths
 
+pytestmark = pytest.mark.slow
+
 SEEDS = 200
 
 
@@ -66,7 +68,6 @@ def interrupted_runs(
             return
 
 
-@pytest.mark.slow
 @lengths.each(scenario=list(EXPECTED_STATES), deposes=DEPOSES)
 def test_job_ends_correctly_wherever_its_leader_is_interrupted(scenario, deposes):
     runs = list(interrupted_runs(scenario, deposes=deposes))
@@ -141,7 +142,6 @@ FIRST_RUNS = {
 
 
 @pytest.mark.max_cases(slow=1)
-@pytest.mark.slow
 @pytest.mark.parametrize("fault", FAULTS)
 def test_simulation_detects_bugs_injected_into_the_job_lifecycle(fault, monkeypatch):
     monkeypatch.setattr(*FAULTS[fault])

@@ -18,6 +18,8 @@ from dynamo.values.cluster import ClusterState, RingState
 from tests.simulation.store import schedules
 from tests.support import lengths
 
+pytestmark = pytest.mark.slow
+
 
 def changing(seed: int) -> Plan:
     """Return a plan in which clients write during successive membership changes."""
@@ -152,7 +154,6 @@ def test_correct_node_passes_the_scripted_membership_changes() -> None:
 
 
 @pytest.mark.max_cases(slow=1)
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rule", "node_type", "world"),
     [

@@ -51,6 +51,8 @@ from tests.simulation.store.worlds import (
     with_pauses,
 )
 
+pytestmark = pytest.mark.slow
+
 
 class AcknowledgesTooEarly(Machine):
     """Sends the messages of a step before its commit."""
@@ -402,7 +404,6 @@ def test_scripted_run_fails_with_a_broken_node_and_passes_with_a_correct_node(br
 
 
 @pytest.mark.max_cases(slow=1)
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rule", "node_type", "machine_type"),
     [

@@ -20,6 +20,8 @@ from dynamo.values import versions
 from tests.simulation.store import schedules
 from tests.support import lengths
 
+pytestmark = pytest.mark.slow
+
 
 class ShowsExpiredValues(Node):
     """Reads with a clock that is far behind."""
@@ -235,7 +237,6 @@ def name_of(part: Any) -> str:
 
 
 @pytest.mark.max_cases(slow=1)
-@pytest.mark.slow
 @pytest.mark.parametrize(("rule", "node_type", "world"), BROKEN, ids=name_of)
 def test_node_that_mishandles_expiry_or_conditions_is_detected(
     rule: str, node_type: type[Node], world: Callable[[int], Plan]
@@ -246,7 +247,6 @@ def test_node_that_mishandles_expiry_or_conditions_is_detected(
 
 
 @pytest.mark.max_cases(slow=1)
-@pytest.mark.slow
 @pytest.mark.parametrize(("rule", "put_type", "world"), BROKEN_PUTS, ids=name_of)
 def test_a_broken_conditional_put_is_detected(
     rule: str,

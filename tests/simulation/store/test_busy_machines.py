@@ -2,6 +2,8 @@
 
 from collections.abc import Iterable
 
+import pytest
+
 from dynamo.protocol.messages import Envelope
 from dynamo.protocol.node import Node, StepResult
 from dynamo.protocol.requests.put import PendingPut
@@ -9,6 +11,8 @@ from dynamo.simulation.network import Note
 from dynamo.simulation.run import Run, simulate
 from tests.simulation.store.worlds import busy, report
 from tests.support import lengths
+
+pytestmark = pytest.mark.slow
 
 
 def reports_of_members_down(run: Run) -> list[Note]:

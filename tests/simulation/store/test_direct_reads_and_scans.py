@@ -10,6 +10,8 @@ from dynamo.simulation.run import simulate
 from dynamo.simulation.world import Machine
 from dynamo.values.versions import EMPTY
 
+pytestmark = pytest.mark.slow
+
 PLAN = Plan(seed=1, keys=6, immediate_reads=True, scans=0.3)
 
 

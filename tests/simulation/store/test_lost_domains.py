@@ -13,6 +13,8 @@ from dynamo.values.domains import Domains
 from tests.simulation.store import schedules
 from tests.simulation.store.worlds import report
 
+pytestmark = pytest.mark.slow
+
 
 def in_domains(seed):
     return Plan.drawn(seed).in_domains()
@@ -34,7 +36,6 @@ def is_lost_in_a_change(run):
     return any(0 < note.at - at < 0.5 for note in notes for at in run.history.changed_at)
 
 
-@pytest.mark.slow
 def test_losing_hosts_or_zones_or_reducing_replicas_violates_no_invariant():
     runs = [simulate(in_domains(seed)) for seed in range(1, 9)]
     runs += [simulate(shrinking(seed)) for seed in range(1, 3)]
@@ -55,7 +56,6 @@ def test_reducing_replicas_loses_writes_unless_remaining_replicas_catch_up():
     assert not schedule.broken_rules()
 
 
-@pytest.mark.slow
 def test_a_lost_host_leaves_partitions_unknown_unless_replicas_are_spread(monkeypatch):
     monkeypatch.setattr(Domains, "crowding", lambda self, node, others: (False, 0, 0))
     monkeypatch.setattr(World, "can_lose", lambda self, names: True)

@@ -22,6 +22,8 @@ from tests.simulation.store.broken_replicas import Resurrects
 from tests.simulation.store.worlds import report
 from tests.support import lengths
 
+pytestmark = pytest.mark.slow
+
 
 def soon_reaped(seed: int) -> Plan:
     return Plan.drawn(seed).soon_reaped()
@@ -53,7 +55,6 @@ class ServesOutdatedDisks(Node):
         return False
 
 
-@pytest.mark.slow
 def test_checkers_catch_a_node_that_serves_from_an_outdated_disk() -> None:
     plans = (replace(soon_reaped(seed), late_losses=1) for seed in range(1, 30))
     runs = (simulate(plan, ServesOutdatedDisks) for plan in plans)

@@ -70,6 +70,7 @@ def events(run: Run) -> Iterator[str]:
 # A seed always gives the same run ----------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_a_seed_always_gives_the_same_run() -> None:
     first, second = simulate(7), simulate(7)
     assert first.trace == second.trace

@@ -89,6 +89,7 @@ def test_catching_up_wastes_bandwidth_if_nodes_ignore_progress_messages():
     assert sent_for_each_missed_byte(3, IgnoresProgress) > 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_owner", [True, False], ids=["at an owner", "forwarded"])
 def test_request_over_a_slow_link_may_take_longer_than_the_timeout(is_owner):
     cluster = Cluster(4, Node)
@@ -109,6 +110,7 @@ def test_put_over_a_slow_link_fails_if_nodes_ignore_progress_messages():
     assert isinstance(cluster.put("key", w=3), ErrorReply)
 
 
+@pytest.mark.slow
 def test_request_over_a_slow_link_fails_at_the_maximum_request_duration(monkeypatch):
     monkeypatch.setattr(pending, "MAX_REQUEST_S", 15.0)
     cluster = Cluster(3, Node)

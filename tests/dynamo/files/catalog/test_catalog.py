@@ -72,6 +72,7 @@ def uploaded(store, data):
     return writer.manifest
 
 
+@pytest.mark.slow
 def test_upload_with_heartbeats_never_loses_its_lease(store, advance):
     manifest = uploaded(store, ONE)
     advance(10 * LEASE_S)
@@ -90,6 +91,7 @@ def test_upload_with_an_expired_lease_fails_and_keeps_the_old_file(store, advanc
     assert contents(store) == {"/a": ONE}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("live", "leases_long"), [({"a", "c"}, 1), ({"c"}, leases.PATIENCE)])
 def test_lease_lasts_longer_if_all_nodes_watching_the_writer_have_restarted(
     store, advance, live, leases_long
@@ -221,6 +223,7 @@ def test_moved_file_overwritten_by_a_concurrent_writer_can_be_undeleted(store, m
     assert contents(store) == {"/b": ONE}
 
 
+@pytest.mark.slow
 def test_deleted_file_is_kept_for_the_retention_period(store, advance):
     manifest = write(store, "/a", ONE)
     files.remove(store, "/a")
@@ -230,6 +233,7 @@ def test_deleted_file_is_kept_for_the_retention_period(store, advance):
     assert list(store.list("")) == []
 
 
+@pytest.mark.slow
 def test_interrupted_delete_leaves_the_file_intact(store, advance):
     trash.keep(store, {"/a": [write(store, "/a", ONE)]})
     advance(2 * KEEP_S)
@@ -275,6 +279,7 @@ def test_collector_does_not_delete_application_keys(store):
     assert list(collected(store).list("")) == sorted(theirs)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", [state for state in JobState if state.ended])
 def test_uncommitted_output_parts_are_kept_only_while_their_job_runs(store, advance, end):
     run = "my-job.2-1a2b"

@@ -104,6 +104,7 @@ def test_manifests_of_older_releases_can_be_decoded(fields):
     assert msgspec.msgpack.decode(old, type=Manifest) == Manifest(0, 1.0, ())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("data", [b"", TWO, ONE], ids=len)
 def test_file_metadata_survives_copy_move_undelete_and_backup(data, tmp_path):
     store, restored, folder = MemoryStore(), MemoryStore(), local(tmp_path / "backups")

@@ -9,6 +9,8 @@ from dynamo import Client
 from dynamo.errors import Conflict, RequestError
 from dynamo.store import MemoryStore
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("kind", ["memory", "cluster"])
 def test_async_calls_behave_the_same_in_memory_and_on_a_cluster(kind, client):

@@ -130,6 +130,7 @@ def test_batch_is_retried_key_by_key_after_a_key_specific_error(reason: ErrorRea
     assert [share for _, share in batch.shares(ErrorReply(100, reason))] == [None, None]
 
 
+@pytest.mark.slow
 def test_concurrent_puts_and_gets_each_receive_their_own_reply(client: Client) -> None:
     keys = [f"gathered/{number}" for number in range(400)]
     puts = [client.put_async(key, key.encode()) for key in keys]
@@ -138,6 +139,7 @@ def test_concurrent_puts_and_gets_each_receive_their_own_reply(client: Client) -
     assert {key: got.result().value for key, got in gets.items()} == {k: k.encode() for k in keys}
 
 
+@pytest.mark.slow
 def test_each_get_in_a_refused_batch_raises_an_error_with_its_own_key(client: Client) -> None:
     gets = [client.get_async(f"refused/{number}", r=7) for number in range(200)]
     for number, refused in enumerate(gets):

@@ -38,6 +38,7 @@ from tests.dynamo.net.nodes import kill
 from tests.support.waiting import DEADLINE_S, wait_until
 
 
+@pytest.mark.slow
 def test_written_value_is_visible_to_another_client(client: Client, cluster: ClusterConfig) -> None:
     written = client.put("seen by others", b"yes")
     assert len(written.nodes) >= cluster.write_quorum
@@ -60,6 +61,7 @@ def test_a_hundred_threads_share_one_client(client: Client) -> None:
             future.result()
 
 
+@pytest.mark.slow
 def test_writers_that_have_not_seen_each_other_leave_siblings(client: Client) -> None:
     client.put("cart", b"book", context=NOTHING_SEEN)
     client.put("cart", b"lamp", context=NOTHING_SEEN)
@@ -96,6 +98,7 @@ def test_batch_larger_than_a_frame_is_written_and_read_back(client: Client) -> N
     client.multi_delete(items)
 
 
+@pytest.mark.slow
 def test_locate_returns_the_replicas_of_a_key(client: Client, cluster: ClusterConfig) -> None:
     nodes = client.locate("some key")
     assert sorted(nodes) == [node.name for node in cluster.nodes]
@@ -180,6 +183,7 @@ def test_large_batch_without_a_quorum_reports_every_key_as_failed(
         }
 
 
+@pytest.mark.slow
 def test_exactly_one_concurrent_put_if_absent_succeeds(
     client: Client, cluster: ClusterConfig
 ) -> None:
@@ -205,6 +209,7 @@ def test_async_put_and_get_return_futures(client: Client) -> None:
     assert client.get_async("later 7", r=1).result().value == b"x"
 
 
+@pytest.mark.slow
 def test_futures_can_be_awaited(client: Client) -> None:
     async def use() -> None:
         await asyncio.gather(*[client.put_async(f"awaited {one}", b"x") for one in range(20)])
@@ -258,6 +263,7 @@ def test_an_unexpected_error_reaches_the_caller_and_harms_no_later_call(client: 
     assert client.get("k", timeout_s=DEADLINE_S).values == ()
 
 
+@pytest.mark.slow
 def test_get_raises_unreachable_at_its_timeout_if_no_node_listens() -> None:
     (port,) = free_ports(1)
     with (
@@ -378,6 +384,7 @@ def test_a_compare_and_set_without_an_answer_has_an_unknown_outcome() -> None:
         client.compare_and_set("lock", None, b"ann")
 
 
+@pytest.mark.slow
 def test_status_includes_every_node(client: Client, cluster: ClusterConfig) -> None:
     status = client.status()
     assert sorted(status) == sorted(addresses(cluster))

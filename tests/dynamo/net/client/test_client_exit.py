@@ -5,6 +5,8 @@ import pytest
 from mapreduce.cluster.launch.ports import free_ports
 from tests.dynamo.net.client.programs import run
 
+pytestmark = pytest.mark.slow
+
 BUSY_CLIENTS = """
 import sys
 import numpy  # makes the exit take longer
@@ -31,7 +33,6 @@ if os.fork():
 CLOSED = "this client is closed: make a new one\n"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("first", ["", "from gevent import monkey; monkey.patch_all()"])
 def test_exit_closes_busy_clients_and_keeps_the_exit_code(first):
     assert run(first + BUSY_CLIENTS, *free_ports(6)) == (7, CLOSED, "")

@@ -57,6 +57,7 @@ def test_random_mix_of_forks_threads_and_closes_loses_no_write(cluster, client, 
     assert [key for key, got in client.multi_get(accepted.split()).items() if not got.values] == []
 
 
+@pytest.mark.slow
 def test_client_fetches_the_ring_before_its_first_call(cluster):
     with Client(addresses(cluster)) as client:
         wait_until(lambda: client._sessions._first.router.known, "the ring")
@@ -164,6 +165,7 @@ def test_client_serves_greenlets(cluster, prefix, name):
 # Closing a client --------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_close_waits_for_puts_and_logs_their_failures(cluster, client, prefix, caplog):
     client.put(f"{prefix}taken", b"", w=3)
     may_go_on = threading.Event()
@@ -316,6 +318,7 @@ def test_a_fork_neither_waits_for_its_parents_puts_nor_reports_them(unused_addre
 # Clients that are never closed -------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_unreferenced_client_closes_after_its_requests_finish(cluster, prefix):
     client = Client(addresses(cluster))
     context, get = client._context, client.get_async(prefix)
@@ -332,6 +335,7 @@ def test_router_of_a_closed_client_is_garbage_collected(cluster, prefix):
     wait_until(lambda: gc.collect() >= 0 and router() is None, "the router to be freed")
 
 
+@pytest.mark.slow
 def test_listings_and_files_keep_their_client_alive(cluster, client, prefix):
     client.put(prefix, b"")
     listing = Client(addresses(cluster)).list(prefix)
@@ -342,6 +346,7 @@ def test_listings_and_files_keep_their_client_alive(cluster, client, prefix):
     assert b"".join(files.read(Client(addresses(cluster)), f"/{prefix}")) == bytes(9999)
 
 
+@pytest.mark.slow
 def test_file_garbage_collected_with_its_client_is_still_written(cluster, client, prefix):
     cycle = [FileWriter(Client(addresses(cluster)), f"/{prefix}")]
     cycle.append(cycle)

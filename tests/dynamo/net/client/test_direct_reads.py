@@ -161,6 +161,7 @@ def test_direct_read_without_a_valid_quorum_falls_back_to_a_coordinator(mistake,
     assert reader.get(2) == ["not begun", "handed over"]
 
 
+@pytest.mark.slow
 def test_a_real_client_reads_its_writes_in_a_loop(client):
     for number in range(20):
         client.put("direct", b"%d" % number)

@@ -24,6 +24,8 @@ from tests.dynamo.net.nodes import call, damage, kill, kill_and_wait
 from tests.dynamo.protocol.records import store_copies
 from tests.support.waiting import FOREVER_S, wait_until
 
+pytestmark = pytest.mark.slow
+
 Call = Callable[..., Result]
 
 
@@ -97,7 +99,6 @@ def test_inspecting_copies_triggers_no_repair(
     assert inspect.copies(key, cluster.node_addresses) == first
 
 
-@pytest.mark.slow
 def test_inspection_returns_a_large_copy_in_full(client: Client, cluster: ClusterConfig) -> None:
     value = bytes(8 << 20)
     client.put("large copy", value, w=3)
@@ -114,7 +115,6 @@ def test_inspecting_a_closed_port_fails_immediately() -> None:
     assert str(found["n1"]) == f"nothing listens at 127.0.0.1:{port}"
 
 
-@pytest.mark.slow
 def test_inspection_times_out_only_for_the_paused_node(own_cluster: ClusterConfig) -> None:
     def with_both_others() -> dict:
         found = inspect.copies("any", own_cluster.node_addresses, timeout_s=0.5)
@@ -180,7 +180,6 @@ def test_explain_shows_a_tombstone_on_a_single_replica(
     assert "the key is deleted" in call(cluster, "explain", key).stdout
 
 
-@pytest.mark.slow
 @retry_if_repaired
 def test_explain_shows_concurrent_copies(client: Client, cluster: ClusterConfig, key: str) -> None:
     first, second, _ = client.locate(key)
@@ -200,7 +199,6 @@ def test_explain_reports_a_key_that_was_never_written(dynamo: Call) -> None:
     assert "all 3 replicas agree: the key was never written" in result.stdout
 
 
-@pytest.mark.slow
 def test_explain_distinguishes_damaged_from_unreachable_replicas(
     own_cluster: ClusterConfig,
 ) -> None:

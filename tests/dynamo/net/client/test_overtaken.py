@@ -64,6 +64,7 @@ def test_resent_writes_do_not_undo_later_writes(own_cluster, connect):
     assert values(other, keys) == [None, None, b"back", None, None]
 
 
+@pytest.mark.slow
 @pytest.mark.guarantee("a writer's clock is slow")
 def test_writer_with_a_slow_clock_advances_only_superseded_timestamps(cluster, connect):
     store, keys = connect(cluster, "n1"), ["{slow}overtaken", "{slow}other"]
@@ -125,6 +126,7 @@ def test_error_in_a_batch_retry_fails_only_the_retried_keys():
     assert [type(share) for _, share in batch.shares(outcome)] == [PutReply, ReadOnly]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("days", "text"), [(0, ""), (9, "9 days behind"), (-9, "9 days ahead")])
 def test_status_warns_of_clocks_that_differ(cluster, client, days, text):
     patient = SimpleNamespace(status=lambda: client.status(DEADLINE_S))

@@ -18,6 +18,8 @@ from dynamo.values.ring import Ring
 from tests.dynamo.net.client.faults import clock_ahead, sent_together
 from tests.support.waiting import DEADLINE_S, wait_until
 
+pytestmark = pytest.mark.slow
+
 LARGE = b"x" * (SMALL_BYTES + 1)
 
 

@@ -15,6 +15,8 @@ from tests.dynamo.net.tunnel import Tunnel
 from tests.support.running import running
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 VALUE = os.urandom(1 << 20)
 BYTES_PER_S = len(VALUE) / 2.5
 
@@ -25,7 +27,6 @@ def tunnel(cluster):
         yield tunnel
 
 
-@pytest.mark.slow
 def test_slow_request_does_not_time_out_while_bytes_are_moving(tunnel, no_hedged_requests):
     with Client(tunnel.address, prefer="n1", silence_s=2.0) as store:
         store.put("through a tunnel", VALUE)
@@ -33,7 +34,6 @@ def test_slow_request_does_not_time_out_while_bytes_are_moving(tunnel, no_hedged
     assert 2 * len(VALUE) < tunnel.carried_bytes < 2.1 * len(VALUE)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("of_client", "of_call"), [(1.5, None), (None, 1.5)])
 def test_explicit_timeout_aborts_a_slow_transfer_with_the_reason(
     tunnel, of_client, of_call, no_hedged_requests
@@ -44,7 +44,6 @@ def test_explicit_timeout_aborts_a_slow_transfer_with_the_reason(
             store.put("too slow", VALUE, timeout_s=of_call)
 
 
-@pytest.mark.slow
 def test_handshake_may_take_longer_than_the_link_timeout(cluster, monkeypatch):
     monkeypatch.setattr(link, "SILENCE_S", 0.3)
     monkeypatch.setattr(link, "MAX_TIMEOUT_S", 0.3)
@@ -62,7 +61,6 @@ def test_unresponsive_seed_address_does_not_delay_the_next_address(cluster, tunn
         assert not store.get("absent").values
 
 
-@pytest.mark.slow
 def test_upload_resumes_after_a_network_outage(tmp_path, capsys, monkeypatch):
     monkeypatch.setattr(outages, "BRIEF_S", 0.0)
     source = tmp_path / "large"

@@ -120,6 +120,7 @@ def test_client_keeps_liveness_connections_only_while_needed(client):
         assert client._witnesses() == ()
 
 
+@pytest.mark.slow
 def test_query_for_paused_clients_fails_while_a_node_is_unreachable(cluster):
     nodes = [*addresses(cluster), f"127.0.0.1:{free_ports(1)[0]}"]
     with Client(nodes) as client, pytest.raises(Unreachable, match="may know a stopped client"):

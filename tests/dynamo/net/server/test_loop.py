@@ -297,6 +297,7 @@ def test_unrecoverable_disk_failure_stops_the_node() -> None:
     bench.loop.close()
 
 
+@pytest.mark.slow
 def test_large_replies_are_spread_over_several_loop_steps(bench: Bench) -> None:
     large = bytes(1 << 20)
     bench.exchange(*(put(id, value=large) for id in range(1, 6)))

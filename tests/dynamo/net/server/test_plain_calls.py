@@ -12,6 +12,8 @@ from dynamo.net.server.node_server import serve
 from mapreduce.cluster.launch.loopback import write_config
 from tests.support.waiting import DEADLINE_S, wait_until
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def plain(cluster: ClusterConfig) -> Iterator[zerorpc.Client]:

@@ -24,6 +24,8 @@ from tests.dynamo.net.nodes import kill
 from tests.dynamo.store_battery import StoreBattery
 from tests.support.waiting import DEADLINE_S, wait_until
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def folder() -> Iterator[Path]:
@@ -70,7 +72,6 @@ def test_proxy_refuses_an_overlong_socket_path_and_leaves_no_files(
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.slow
 def test_proxy_allows_all_reads_but_writes_only_to_permitted_prefixes(
     cluster: ClusterConfig, folder: Path
 ) -> None:

@@ -18,8 +18,9 @@ from tests.dynamo.net.conftest import addresses
 from tests.dynamo.net.nodes import kill
 from tests.support.waiting import DEADLINE_S, wait_until
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 @pytest.mark.usefixtures("no_hedged_requests")
 def test_status_metrics_match_the_requests_made(own_cluster: ClusterConfig) -> None:
     with Client(addresses(own_cluster)) as client:
@@ -75,7 +76,6 @@ def test_status_and_stats_commands_show_all_nodes(cluster: ClusterConfig, client
         assert set(json.loads(told.stdout)["nodes"]) == {"n1", "n2", "n3"}
 
 
-@pytest.mark.slow
 def test_stats_watch_runs_until_ctrl_c(cluster: ClusterConfig) -> None:
     for arguments in (["--json"], []):
         command = [sys.executable, "-m", "dynamo.cli.dynamo", "stats", "--watch", *arguments]

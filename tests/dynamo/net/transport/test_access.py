@@ -138,6 +138,7 @@ def test_server_keeps_serving_during_key_rotation(file: Path) -> None:
         assert is_refused(address, old)
 
 
+@pytest.mark.slow
 def test_keyless_clients_keep_working_while_authentication_is_rolled_out(file: Path) -> None:
     key = keyfiles.read(file)
     rolling = replace(key, accepts_plain=True, plain_until=time.time() + 3600)

@@ -89,6 +89,7 @@ def test_a_message_is_sent_again_if_its_connection_ends_between_its_parts(
     assert theirs.recv_multipart() == [b"first", b"last"]
 
 
+@pytest.mark.slow
 def test_bidirectional_traffic_misses_no_message(pair: Pair) -> None:
     """ZeroMQ signals a change only once, to whichever call comes first."""
     ours, theirs = pair

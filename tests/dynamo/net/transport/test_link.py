@@ -125,6 +125,7 @@ def test_requests_sent_during_an_exchange_are_batched_into_the_next(
     assert caller.lost == []
 
 
+@pytest.mark.slow
 def test_a_large_batch_is_cut_into_frames(server: Server, caller: Caller, monkeypatch) -> None:
     # Keep frames at full size, because a slow link would shrink them.
     monkeypatch.setattr("dynamo.net.transport.link.FRAME_S", 1e9)

@@ -35,6 +35,7 @@ def connect(address, on_progress=None):
     return closing(Connection(address, DEADLINE_S, shared(), on_progress=on_progress))
 
 
+@pytest.mark.slow
 @given(st.integers(1, 10 << 20), st.integers(-1, 1 << 20))
 def test_message_is_split_into_a_bounded_number_of_parts_and_reassembled(size_bytes, part_bytes):
     message, assembly = (LARGE * 10)[:size_bytes], parts.Assembly()

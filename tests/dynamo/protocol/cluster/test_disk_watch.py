@@ -2,6 +2,8 @@
 
 import math
 
+import pytest
+
 from dynamo.disk.contract import Write
 from dynamo.protocol.cluster.disk_watch import RECOVERY_S, DiskWatch
 from dynamo.protocol.messages import (
@@ -122,6 +124,7 @@ def test_conditional_put_waits_for_the_handover_of_a_returned_put():
     assert receivers(bench.at(HANDOVER_S)) == ["n2", "n3"]
 
 
+@pytest.mark.slow
 def test_retry_of_a_returned_put_is_recognised_after_many_later_writes():
     for condition in Condition.NONE, Condition.UNCHANGED:
         nodes, first = Benches(4), put(1, {}, condition)

@@ -11,6 +11,8 @@ from dynamo.protocol.node import Node
 from tests.dynamo.protocol.bench import cluster_of, key_owned_by
 from tests.dynamo.protocol.benches import COMPARING, Benches, version
 
+pytestmark = pytest.mark.slow
+
 SETTINGS = replace(COMPARING, gossip_s=1.0, anti_entropy_s=1.0, timeout_s=1.0, reap_after_s=2.0)
 
 

@@ -52,6 +52,7 @@ def agree(benches: Benches, *names: str) -> bool:
 # Anti-entropy rounds -----------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.guarantee("a replica missed writes")
 def test_anti_entropy_repairs_missed_writes_without_reads() -> None:
     benches = Benches()
@@ -93,6 +94,7 @@ def test_identical_replicas_exchange_only_tree_roots() -> None:
     assert set(benches.carried) == {"GetTreeRoots", "GetTreeRootsReply"}
 
 
+@pytest.mark.slow
 def test_anti_entropy_traffic_depends_on_differences_not_on_data_size() -> None:
     benches = Benches()
     for number in range(500):
@@ -169,6 +171,7 @@ def repair_message_count(benches: Benches) -> int:
     return benches.carried["FetchCopies"] + benches.carried["StoreCopies"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["n1", "n2"])
 def test_hundreds_of_missing_keys_are_repaired_in_a_few_messages(name: str) -> None:
     """Node n1 pushes the keys that n2 lacks, and fetches the keys that only n2 stores."""
@@ -180,6 +183,7 @@ def test_hundreds_of_missing_keys_are_repaired_in_a_few_messages(name: str) -> N
     assert benches["n1"].node.antientropy.repaired == 300
 
 
+@pytest.mark.slow
 def test_hundreds_of_conflicting_copies_are_merged_in_a_few_messages() -> None:
     benches = two_benches()
     one, other = version("1", "n1-1-1"), version("2", "n2-1-1")
@@ -198,6 +202,7 @@ def damage(benches: Benches, name: str, keys: list[str]) -> None:
     benches[name].disk.commit([Write(place, b"rubbish") for place in places], sync=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damaged", ["n1", "n2"])
 def test_corrupt_copies_on_the_sender_do_not_block_other_repairs(damaged: str) -> None:
     """Corrupt copies are skipped both when n1 fetches from n2 and when n1 pushes to n2."""
@@ -211,6 +216,7 @@ def test_corrupt_copies_on_the_sender_do_not_block_other_repairs(damaged: str) -
     }
 
 
+@pytest.mark.slow
 def test_corrupt_copy_on_the_receiver_does_not_block_other_repairs() -> None:
     benches = two_benches()
     keys = hold_in_one_partition(benches, 300, "n1")
@@ -222,6 +228,7 @@ def test_corrupt_copy_on_the_receiver_does_not_block_other_repairs() -> None:
     assert [key for key in keys if disk.get(copy_key(3, key)) in (None, b"rubbish")] == [keys[7]]
 
 
+@pytest.mark.slow
 def test_anti_entropy_fetches_copies_from_a_bootstrapping_peer() -> None:
     benches = two_benches()
     keys = hold_in_one_partition(benches, 300, "n2")
@@ -230,6 +237,7 @@ def test_anti_entropy_fetches_copies_from_a_bootstrapping_peer() -> None:
     assert set(benches.copies("n1")) == {copy_key(3, key) for key in keys}
 
 
+@pytest.mark.slow
 def test_receiver_of_a_batch_repairs_its_corrupt_copy_and_converges() -> None:
     benches = Benches()
     keys = hold_in_one_partition(benches, 300, "n1", "n3")
@@ -240,6 +248,7 @@ def test_receiver_of_a_batch_repairs_its_corrupt_copy_and_converges() -> None:
     assert agree(benches)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["n1", "n2"])
 def test_repair_of_large_copies_is_split_into_bounded_batches(name: str) -> None:
     benches = two_benches()
@@ -263,6 +272,7 @@ def test_repair_of_large_copies_is_split_into_bounded_batches(name: str) -> None
     assert max(weights) <= WINDOW_BYTES + (2 << 20)
 
 
+@pytest.mark.slow
 def test_duplicated_repair_messages_are_counted_once() -> None:
     benches = two_benches()
     hold_in_one_partition(benches, 200, "n1")
@@ -289,6 +299,7 @@ def test_duplicated_repair_messages_are_counted_once() -> None:
     assert benches["n1"].node.antientropy.repaired == 200
 
 
+@pytest.mark.slow
 def test_replicas_converge_although_repair_batches_are_lost() -> None:
     benches = Benches()
     hold_in_one_partition(benches, 300, "n1")
@@ -303,6 +314,7 @@ def test_replicas_converge_although_repair_batches_are_lost() -> None:
 # Faults during anti-entropy ----------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_unresponsive_peer_does_not_block_anti_entropy() -> None:
     benches = Benches()
     silent = {
@@ -341,6 +353,7 @@ def test_replicas_converge_although_every_tenth_message_is_lost(lost: int) -> No
     assert agree(benches)
 
 
+@pytest.mark.slow
 def test_replicas_converge_after_a_peer_restarts_during_a_comparison() -> None:
     benches = Benches()
     for number in range(200):
@@ -420,6 +433,7 @@ def test_anti_entropy_restores_missing_index_entries() -> None:
 # Replies to hash tree requests -------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_segment_listing_replies_respect_the_segment_limit() -> None:
     bench = Bench()
     keys = keys_of(bench.ring, 0, ENTRIES_LIMIT + 500)
@@ -475,6 +489,7 @@ def is_bootstrapped(benches: Benches, name: str) -> bool:
     return not benches[name].node.bootstrap.pending
 
 
+@pytest.mark.slow
 @pytest.mark.guarantee("a disk is lost")
 def test_lost_disk_is_rebuilt_from_the_other_replicas() -> None:
     benches = Benches(settings=replace(COMPARING, anti_entropy_s=0.0))
@@ -610,6 +625,7 @@ def test_status_reports_anti_entropy_rounds_and_bootstraps() -> None:
     assert status["peers"]["n1"]["waits_for"] == "n1 to answer"
 
 
+@pytest.mark.slow
 def test_anti_entropy_leaves_the_source_copies_unchanged() -> None:
     benches = Benches()
     for number in range(300):

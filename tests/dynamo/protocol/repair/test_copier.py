@@ -197,6 +197,7 @@ def test_a_peer_that_sends_no_sizes_is_not_asked_for_batches():
     assert not benches.carried["ReadCopies"]
 
 
+@pytest.mark.slow
 def test_peers_push_to_a_node_whose_own_requests_never_arrive():
     benches = filled()
     benches.drops = lambda e: e.receiver == "n1" and isinstance(e.message, GetTreeRootsReply)
@@ -238,6 +239,7 @@ def test_a_sync_with_another_empty_node_does_not_prevent_the_copying():
     assert benches.copies("n1") == benches.copies("n2") == benches.copies("n3")
 
 
+@pytest.mark.slow
 def test_nodes_that_join_together_copy_everything_in_key_order():
     benches = Benches(4, replace(COMPARING, n=2, timeout_s=0.004))
     benches.run(0.1)
@@ -265,6 +267,7 @@ def test_peers_fetch_from_a_bootstrapping_node_whose_disk_has_failed():
     assert benches["n2"].copy("colour").values == (b"green",)
 
 
+@pytest.mark.slow
 def test_the_values_of_ephemeral_copies_are_not_sent():
     benches = filled()
     piece = update(EMPTY, None, "x~", bytes(100_000), 1.0, 1000.0)
@@ -275,6 +278,7 @@ def test_the_values_of_ephemeral_copies_are_not_sent():
     assert is_complete(benches) and 0 < sum(map(len, sent)) < 100_000
 
 
+@pytest.mark.slow
 def test_a_comparison_with_an_empty_peer_reads_few_entries_in_each_step(monkeypatch):
     monkeypatch.setattr(exchange, "ENTRIES_LIMIT", 5)
     benches = filled()

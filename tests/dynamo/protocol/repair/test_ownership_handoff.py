@@ -76,6 +76,7 @@ def moved_away(keys: int) -> tuple[Benches, list[str]]:
     return benches, moved
 
 
+@pytest.mark.slow
 def test_old_owner_neither_hashes_nor_searches_a_dropped_partition_again(monkeypatch) -> None:
     benches, moved = moved_away(keys=20)
     index_prefix = index_key(benches.ring.partition_of(moved[0]), 0, "")[:3]
@@ -91,6 +92,7 @@ def test_old_owner_neither_hashes_nor_searches_a_dropped_partition_again(monkeyp
     assert not any(any(scan(*span)) for span in (COPIES, INDEX, LEAVES))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("after_s", [0.0015, 0.0025, 0.0035, 0.0045, 0.025, 0.05, 20.0])
 def test_a_copy_that_is_merged_during_or_after_a_handoff_reaches_an_owner(after_s, monkeypatch):
     monkeypatch.setattr(ownership_handoff, "DROP_BATCH", 2)
@@ -102,6 +104,7 @@ def test_a_copy_that_is_merged_during_or_after_a_handoff_reaches_an_owner(after_
     assert set(benches["n2"].copy(moved[-1]).values) == {b"a", b"late"}
 
 
+@pytest.mark.slow
 def test_a_copy_that_is_staged_in_the_step_of_a_ring_change_is_handed_off() -> None:
     benches, _ = moved_away(keys=0)
     key = key_owned_by(benches.ring, "n1", "n2", "n3")

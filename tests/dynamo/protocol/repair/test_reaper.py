@@ -70,6 +70,7 @@ def test_tombstone_is_reaped_only_after_two_checks_and_two_periods() -> None:
     assert benches.carried["ReapTombstones"] == 2
 
 
+@pytest.mark.slow
 def test_tombstone_is_not_reaped_while_a_member_is_down() -> None:
     """Even a member that does not own the key may store a hint for it."""
     benches = cluster_with_tombstone(4)
@@ -84,6 +85,7 @@ def test_tombstone_is_not_reaped_while_a_member_is_down() -> None:
     assert remaining_copies(benches) == {}
 
 
+@pytest.mark.slow
 def test_tombstone_is_not_reaped_while_an_owner_has_a_different_copy() -> None:
     benches = Benches(3, REAPING)
     first, second, third = benches.ring.preference_list(KEY, 3)
@@ -96,6 +98,7 @@ def test_tombstone_is_not_reaped_while_an_owner_has_a_different_copy() -> None:
     assert remaining_copies(benches) == {}
 
 
+@pytest.mark.slow
 def test_tombstone_is_not_reaped_while_a_hint_for_its_key_exists() -> None:
     benches = cluster_with_tombstone(4)
     [other] = set(benches.benches) - set(benches.ring.preference_list(KEY, 3))
@@ -143,6 +146,7 @@ def test_key_rewritten_after_a_delete_is_not_reaped() -> None:
     assert benches.carried["CheckTombstones"] == 0
 
 
+@pytest.mark.slow
 def test_value_with_a_ttl_is_reaped_only_after_it_expires() -> None:
     benches = Benches(3, REAPING)
     expiring = update(EMPTY, None, "a-1-1", b"green", 1.0, expires_at=1000.0)

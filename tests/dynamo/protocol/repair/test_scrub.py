@@ -63,6 +63,7 @@ def run(bench: Bench, for_s: float) -> None:
 KEYS = [f"key {number}" for number in range(1000)]
 
 
+@pytest.mark.slow
 def test_unindexed_disk_is_indexed_before_its_tree_roots_are_reported() -> None:
     indexed = disk_with(*KEYS)
     wanted = list(indexed.scan(*INDEX))
@@ -78,6 +79,7 @@ def test_unindexed_disk_is_indexed_before_its_tree_roots_are_reported() -> None:
     assert bench.node.trees.unindexed == set()
 
 
+@pytest.mark.slow
 def test_interrupted_indexing_completes_after_a_restart() -> None:
     bench = Bench(disk=without_index(disk_with(*KEYS)))
     for _ in range(3):
@@ -131,6 +133,7 @@ def test_weekly_scrub_reports_a_corrupt_copy_once_per_week() -> None:
     assert len(list(bench.disk.scan(*COPIES))) == len(KEYS)
 
 
+@pytest.mark.slow
 def test_weekly_scrub_fixes_wrong_and_missing_index_entries() -> None:
     bench = Bench(settings=WEEKLY, disk=disk_with(*KEYS))
     before = list(bench.disk.scan(*INDEX))

@@ -17,6 +17,7 @@ def set_clock_ahead(bench):
     bench.node.step = lambda envelopes, now, wall: step(envelopes, now, wall + 1e8)
 
 
+@pytest.mark.slow
 @pytest.mark.guarantee("a node's clock is fast")
 @pytest.mark.parametrize("n", [1, 3])
 def test_a_value_is_reaped_only_when_it_has_expired_by_the_clocks_of_all_members(n):

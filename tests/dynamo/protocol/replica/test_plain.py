@@ -12,6 +12,8 @@ from dynamo.protocol.replica.replica import Replica
 from dynamo.values.versions import EMPTY, NOTHING_SEEN, update
 from tests.dynamo.protocol.bench import Bench
 
+pytestmark = pytest.mark.slow
+
 KEYS = [f"key {number}" for number in range(12)]
 VALUES = [b"a", b"b", b"c", b"", b"large" * 20, None]
 

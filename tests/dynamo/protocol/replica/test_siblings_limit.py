@@ -18,6 +18,8 @@ from dynamo.values.versions import Siblings, values_bytes
 from tests.dynamo.protocol.bench import Bench
 from tests.dynamo.protocol.records import store_copies
 
+pytestmark = pytest.mark.slow
+
 LARGE = bytes(VALUE_LIMIT_BYTES)
 KEY = "colour"
 
@@ -58,7 +60,6 @@ def test_put_beyond_the_sibling_size_limit_is_refused_and_writes_nothing() -> No
     assert len(bench.copy(KEY).versions) == 1
 
 
-@pytest.mark.slow
 def test_key_over_the_sibling_size_limit_accepts_puts_that_shrink_it() -> None:
     bench = Bench()
     for name in ("n2", "n3"):
@@ -90,7 +91,6 @@ def test_whole_batch_is_refused_if_one_key_exceeds_the_sibling_limit() -> None:
     assert bench.copy(other) == Siblings({}, ())
 
 
-@pytest.mark.slow
 def test_merged_siblings_of_all_owners_fit_in_one_message() -> None:
     benches = [node_at_limit(name) for name in ("n1", "n2", "n3")]
     for bench in benches[1:]:

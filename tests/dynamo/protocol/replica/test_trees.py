@@ -63,6 +63,7 @@ CHANGES = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(CHANGES)
 def test_hash_tree_matches_the_disk_after_any_changes(
     changes: list[tuple[str, str | None, bool]],
@@ -114,6 +115,7 @@ def test_hash_tree_includes_writes_made_while_it_was_built() -> None:
     assert index.root() == fresh_root(index)
 
 
+@pytest.mark.slow
 @given(CHANGES)
 def test_writes_interleaved_with_the_tree_scan_are_hashed_once(
     changes: list[tuple[str, str | None, bool]],

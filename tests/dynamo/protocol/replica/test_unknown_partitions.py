@@ -117,6 +117,7 @@ def test_value_that_is_deleted_while_disks_are_missing_stays_deleted():
     assert not any(map(cluster.copies, owners))  # the tombstone is reaped now
 
 
+@pytest.mark.slow
 @pytest.mark.guarantee("several disks are absent")
 def test_data_is_recovered_when_one_of_two_missing_disks_returns():
     cluster = Cluster()
@@ -136,6 +137,7 @@ def test_one_lost_disk_among_intact_replicas_repairs_itself(w):
     assert cluster.get() == (b"kept",)
 
 
+@pytest.mark.slow
 def test_accepting_two_outdated_disks_marks_their_partitions_unknown():
     cluster = Cluster()
     disks = cluster.unmount("n1") | cluster.unmount("n2")
@@ -146,6 +148,7 @@ def test_accepting_two_outdated_disks_marks_their_partitions_unknown():
     assert set(cluster.unknown().values()) == {("n1", "n2")}
 
 
+@pytest.mark.slow
 def test_given_up_partition_serves_its_remaining_data_even_after_a_crash():
     cluster = Cluster()
     cluster.hold(cluster.key, version("left", "y-1-1"), "n3")
@@ -175,6 +178,7 @@ def test_node_with_an_empty_disk_names_the_member_it_waits_for():
     assert error.detail.endswith("n3")
 
 
+@pytest.mark.slow
 def test_empty_nodes_do_not_trust_the_initial_state_from_a_non_member():
     cluster = Cluster()
     cluster.down.add("n3")

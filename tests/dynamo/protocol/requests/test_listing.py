@@ -37,6 +37,7 @@ def rows_read(monkeypatch):
     return rows
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_listing_returns_exactly_the_live_keys_while_replicas_disagree(seed, monkeypatch):
     monkeypatch.setattr(pages, "TOMBSTONES_IN_A_STRIDE", 1)
@@ -69,6 +70,7 @@ def test_a_folder_that_only_a_stale_replica_has_is_not_listed():
     assert list(store.list("/", delimiter="/")) == ["/half/"]
 
 
+@pytest.mark.slow
 def test_listing_skips_subfolder_contents_and_stops_at_the_limit(rows_read):
     store = Nodes()
     store.multi_put({f"/{folder}/{number}": b"" for folder in "ab" for number in range(200)})
@@ -115,6 +117,7 @@ def test_listing_falls_back_to_a_get_for_stale_or_oversized_summaries():
     assert (sizes, store.counts["gets"]) == ({"/huge": 7, "/stale": 15}, 2)
 
 
+@pytest.mark.slow
 def test_small_subfolders_are_skipped_without_new_scans(monkeypatch):
     store = Nodes()
     folders = [f"/{number:03}/" for number in range(100)]

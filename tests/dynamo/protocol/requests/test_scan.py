@@ -50,6 +50,7 @@ def pairs_in(batches):
     return sorted(pair for batch in batches for pair in batch.pairs)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_scan_returns_the_latest_values_while_a_replica_is_stale(seed, monkeypatch):
     chance = random.Random(seed)
@@ -81,6 +82,7 @@ def test_scan_of_identical_replicas_needs_one_round_and_no_gets():
     assert [nodes.counts[kind] for kind in (ListKeys, ListCopies, Get)] == [8, 16, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("value_bytes", "count"), [(100_000, 60), (1 << 20, 8)])
 def test_scan_batches_are_bounded_in_bytes(value_bytes, count):
     nodes = Nodes()

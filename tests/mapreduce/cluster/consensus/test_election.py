@@ -11,6 +11,7 @@ from tests.support.volumes import Volume, mounted
 from tests.support.waiting import wait_until
 
 
+@pytest.mark.slow
 def test_new_leader_has_a_higher_term_and_all_earlier_decisions(masters):
     three = masters(3)
     three.start()
@@ -27,6 +28,7 @@ def test_new_leader_has_a_higher_term_and_all_earlier_decisions(masters):
     wait_until(lambda: three.alive[old.leader].decided == second.decided, "catching up")
 
 
+@pytest.mark.slow
 def test_successor_of_a_resigned_leader_knows_its_decisions(masters):
     three = masters(3)
     three.start()
@@ -40,6 +42,7 @@ def test_successor_of_a_resigned_leader_knows_its_decisions(masters):
     assert second.decided == {"commit:a": "1"}
 
 
+@pytest.mark.slow
 def test_election_calls_with_an_old_term_raise_term_over(masters):
     three = masters(3)
     three.start()
@@ -60,6 +63,7 @@ def test_election_calls_with_an_old_term_raise_term_over(masters):
     assert leader.decided == {}
 
 
+@pytest.mark.slow
 def test_leader_without_a_majority_steps_down_and_cannot_decide(masters, monkeypatch):
     three = masters(3)
     three.start()

@@ -178,6 +178,7 @@ def volume(tmp_path: Path) -> Iterator[Volume]:
     yield from mounted(Volume, tmp_path / "m1")
 
 
+@pytest.mark.slow
 def test_raft_log_uses_its_reserved_space_on_a_full_disk(volume: Volume) -> None:
     log = RaftLog(volume.folder)
     volume.fill(but_bytes=0)

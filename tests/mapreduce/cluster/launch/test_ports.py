@@ -27,6 +27,7 @@ def test_free_ports_are_consecutive_and_never_repeated() -> None:
     assert len(set().union(*given)) == sum(counts)
 
 
+@pytest.mark.slow
 def test_reserved_port_is_not_given_to_another_process() -> None:
     [ours] = free_ports(1)
     theirs = subprocess.check_output([sys.executable, "-c", ANOTHER_PROCESS, str(ours)])

@@ -104,6 +104,7 @@ def test_an_ended_child_is_not_alive(tmp_path: Path) -> None:
     wait_until(lambda: not process.alive, "the end of an empty program")
 
 
+@pytest.mark.slow
 def test_descendants_are_found_where_the_kernel_lists_no_children(start, monkeypatch):
     process = start(PARENT)
     (child,) = processes.descendants([process])
@@ -112,6 +113,7 @@ def test_descendants_are_found_where_the_kernel_lists_no_children(start, monkeyp
     assert processes.start_time(2**22 + 1) is None
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has /proc")
 def test_process_start_time_has_the_format_that_earlier_releases_stored(start):
     process = start(PARENT)
@@ -119,6 +121,7 @@ def test_process_start_time_has_the_format_that_earlier_releases_stored(start):
     assert process.started == fields[19]
 
 
+@pytest.mark.slow
 def test_child_that_exits_unnoticed_causes_no_resource_warning(tmp_path: Path) -> None:
     program = (
         f"import os, pathlib, {processes.__name__} as processes\n"

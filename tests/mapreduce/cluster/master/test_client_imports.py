@@ -3,6 +3,10 @@
 import subprocess
 import sys
 
+import pytest
+
+pytestmark = pytest.mark.slow
+
 
 def test_master_client_does_not_import_task_execution_modules() -> None:
     code = (

@@ -166,6 +166,7 @@ def test_master_answers_calls_while_the_store_hangs(term, store):
     assert len(report(term, 2).run) == 1
 
 
+@pytest.mark.slow
 def test_job_killed_during_planning_assigns_no_tasks(term, store):
     report(term, 1)
     store.may_go_on.clear()
@@ -205,6 +206,7 @@ def test_two_running_jobs_do_not_write_to_one_folder(term, store, output):
     assert term.requests.run_job("second").state is JobState.RUNNING
 
 
+@pytest.mark.slow
 def test_commit_does_not_overwrite_another_clusters_output(term, tmp_path):
     output = UrlOutput(f"file://{tmp_path}/shared")
     report(term, 1)
@@ -234,6 +236,7 @@ def test_failed_commit_fails_the_job_and_leaves_no_output(term, store, monkeypat
     assert files.paths_under(store, "/out/wc") == []
 
 
+@pytest.mark.slow
 def test_failed_attempts_to_start_leading_leak_no_threads(store, tmp_path, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.leadership.RETRY_S", 0.001)
     tries = []
@@ -276,6 +279,7 @@ def test_a_job_that_has_never_run_has_a_status(term):
     assert (status.state, status.started_at, status.ended_at) == (JobState.NEW, None, None)
 
 
+@pytest.mark.slow
 def test_the_status_says_that_a_commit_waits_for_the_lock_of_its_folder(term, tmp_path):
     def text():
         return state_text(term.requests.job_status("locked"))

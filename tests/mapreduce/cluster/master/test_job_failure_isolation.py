@@ -25,6 +25,8 @@ from tests.mapreduce.cluster.master.succession import (
 from tests.mapreduce.specs import job_spec
 from tests.support.waiting import DEADLINE_S, yield_until
 
+pytestmark = pytest.mark.slow
+
 TEXT = b"be\t1\n"
 
 

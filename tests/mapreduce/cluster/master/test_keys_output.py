@@ -48,6 +48,7 @@ def store(monkeypatch):
     store.open()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("leaders", [1, 2])
 def test_only_winning_attempts_write_keys_and_temporary_parts_are_deleted(leaders, store, tmp_path):
     with succession(store, tmp_path) as masters:
@@ -76,6 +77,7 @@ def test_only_winning_attempts_write_keys_and_temporary_parts_are_deleted(leader
     assert written(store) == {"n:a": (b"1",), "n:b": (b"2",)}
 
 
+@pytest.mark.slow
 def test_users_see_how_many_keys_are_written(store, tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("FORCE_COLOR", "1")
     with succession(store, tmp_path) as masters:
@@ -160,6 +162,7 @@ def test_a_failed_commit_says_how_many_keys_it_wrote(store, tmp_path):
     assert "the job wrote 1 of 2 keys to keys:n:, and these keys" in record.error
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("takeover", "count"),
     [("never", "2"), ("before the decision", "at least 1"), ("after the decision", "2")],
@@ -189,6 +192,7 @@ def test_a_kill_stops_the_commit_under_any_leader(store, tmp_path, monkeypatch, 
     assert set(written(store)) == {"n:a", "n:b", "n:stale"}
 
 
+@pytest.mark.slow
 def test_the_job_warns_of_keys_that_kept_a_newer_value(store, tmp_path):
     store.closed_for = "n:a"
     with succession(store, tmp_path) as masters:
@@ -265,6 +269,7 @@ def test_resumed_commit_of_an_earlier_release_deletes_no_keys_of_its_input(store
     assert written(store) == {"n:a": (b"1",), "n:input": (b"kept",)}
 
 
+@pytest.mark.slow
 def test_keys_output_stores_large_bytes_strings_and_json_values():
     store, large = MemoryStore(), bytes(3 << 20)
     part = part_of(store, "r", [(7, large), (b"b", "é")], [("c", {"x": [1.5, None]})])
@@ -301,6 +306,7 @@ def test_runners_without_a_store_write_no_keys_and_say_so(runner, tmp_path, monk
     assert (tmp_path / OUTPUT / "_SUCCESS").exists()
 
 
+@pytest.mark.slow
 def test_the_number_of_reducers_survives_a_takeover(store, tmp_path, monkeypatch):
     files.write(store, "/books/c", io.BytesIO(b"line\n" * 300_000))
     with succession(store, tmp_path) as masters:

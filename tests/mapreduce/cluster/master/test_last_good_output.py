@@ -22,6 +22,8 @@ from tests.mapreduce.cluster.master.succession import (
 )
 from tests.support.waiting import yield_until
 
+pytestmark = pytest.mark.slow
+
 OLD, NEW = b"old\n" * 500, b"new\n" * 500
 
 
@@ -76,7 +78,6 @@ class RefusingStore(MemoryStore):
         return super()._write(key, value, options)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("refusals", [1, 2, 1000])
 def test_old_output_is_restored_after_a_failed_commit(masters, refusals):
     store, worker = with_input_files(RefusingStore()), TaskServer()
@@ -135,7 +136,6 @@ def test_job_reports_whether_its_unconfirmed_commit_took_effect(masters, silence
     assert not [key for key in store.list("job:") if ".backup:" in key]
 
 
-@pytest.mark.slow
 def test_next_leader_leaves_a_complete_output_wherever_the_commit_stopped(masters):
     workers = []
 

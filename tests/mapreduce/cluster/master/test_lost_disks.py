@@ -55,6 +55,7 @@ def restore(folder, remains):
         (folder / name).write_bytes(data)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("failures", [0, 1, 2])
 def test_a_flushed_vote_and_entry_survive_a_power_failure(tmp_path, synced, monkeypatch, failures):
     monkeypatch.setattr(raftlog, "RETRY_S", 0)

@@ -58,6 +58,7 @@ def test_large_results_are_split_over_reports_and_pending_tasks_stay_listed(tmp_
     assert [*first, *reports[0].running] == [outcome.attempt for outcome in outcomes]
 
 
+@pytest.mark.slow
 def test_task_result_too_large_for_a_report_becomes_a_failure():
     small, large, huge = (
         outcome_of_size(0, 1),

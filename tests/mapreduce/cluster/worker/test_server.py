@@ -30,8 +30,9 @@ from tests.mapreduce.cluster.worker.scripted_master import (
 from tests.mapreduce.specs import job_spec
 from tests.support.waiting import DEADLINE_S, FOREVER_S, yield_until
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 def test_worker_ignores_instructions_from_an_older_term(tmp_path):
     new, old = ScriptedMaster(ReportReply(term=5)), ScriptedMaster(ReportReply(term=4, drain=True))
     with served(new) as first, served(old) as second, working(tmp_path, first, second):
@@ -47,7 +48,6 @@ def test_worker_ignores_instructions_from_an_older_term(tmp_path):
         yield_until(lambda: old.heard[-1].draining, "a newer term to be obeyed")
 
 
-@pytest.mark.slow
 def test_worker_accepts_a_reply_above_the_call_size_limit(tmp_path, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.worker.server.ANSWER_TIMEOUT_S", FOREVER_S)
 
@@ -75,7 +75,6 @@ class Paused(ScriptedMaster):
         return super().report(data)
 
 
-@pytest.mark.slow
 def test_worker_resends_results_to_a_new_leader_while_the_old_leader_hangs(tmp_path, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.worker.server.ANSWER_TIMEOUT_S", FOREVER_S)
     old, new = Paused(ReportReply(term=1)), ScriptedMaster(ReportReply(term=2))
@@ -127,7 +126,6 @@ def next_turn(sent: Counter, items) -> int:
     return min((sent[task] for task in tasks), default=0)
 
 
-@pytest.mark.slow
 def test_lost_and_doubled_messages_change_nothing_in_the_output(tmp_path, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.HOLD_S", 0.1)
     folder = tmp_path / "store"
@@ -189,7 +187,6 @@ class LosesAssignments:
         return messages.encode(reply)
 
 
-@pytest.mark.slow
 def test_an_assignment_whose_reply_is_lost_is_sent_again(tmp_path, monkeypatch):
     # Disable the timeout, after which the worker would request the map output updates itself.
     monkeypatch.setattr("mapreduce.cluster.worker.server.ANSWER_TIMEOUT_S", FOREVER_S)
@@ -237,7 +234,6 @@ def test_silent_worker_is_forgotten_unless_it_is_in_the_configuration(tmp_path, 
         leadership.stop()
 
 
-@pytest.mark.slow
 def test_worker_keeps_retrying_until_a_master_starts(tmp_path, capfd):
     addresses = [f"127.0.0.1:{port}" for port in free_ports(2)]
     log: list[str] = []

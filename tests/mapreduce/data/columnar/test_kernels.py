@@ -38,12 +38,14 @@ def keys(draw):
     return ItemTable.of(layout, size).slice(draw(st.integers(0, size // 2)))
 
 
+@pytest.mark.slow
 @given(keys(), st.integers(1, 1000))
 def test_columnar_hashing_gives_the_same_partitions_as_portable_hash(table, count):
     expected = portable_hash.partitions_of(list(table), count)
     assert hashing.partitions_of(table, count).tolist() == expected
 
 
+@pytest.mark.slow
 @given(keys(), st.booleans())
 def test_columnar_key_order_matches_sorted(table, reverse):
     ranks = list(map(comparable, table))
@@ -62,11 +64,13 @@ def test_grouping_preserves_integer_keys_at_the_limits_of_their_type(kind, dista
         assert found.keys.layout.take(found.numbers).equals(column)
 
 
+@pytest.mark.slow
 @given(keys())
 def test_item_table_round_trips_through_encode_and_decode(table):
     assert repr(list(arrays.decode(arrays.encode(table)))) == repr(list(table))
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(0, 5), st.floats(-1e250, 1e250)), min_size=1))
 def test_float_sum_equals_fsum_however_it_is_split_among_tasks(shared):
     tasks, floats = zip(*shared)

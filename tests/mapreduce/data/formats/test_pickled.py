@@ -12,6 +12,7 @@ from mapreduce.errors import BadRecord
 from tests.mapreduce.data.formats.reads import decoded, encoded, read
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.text(), st.lists(st.integers() | st.none()))), st.integers(1, 50))
 def test_pairs_round_trip_through_the_pickle_format(pairs: list[Any], block_size: int) -> None:
     content = encoded("pickle", pairs)

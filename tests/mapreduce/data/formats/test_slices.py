@@ -13,6 +13,8 @@ from mapreduce.api import Pair
 from mapreduce.data.formats.delimited.tab_separated import _unescaped
 from tests.mapreduce.data.formats.reads import encoded, read
 
+pytestmark = pytest.mark.slow
+
 texts = st.text(alphabet="ab é€😀\n\r\x0b\x85\u2028 \t", max_size=60).map(str.encode)
 split_points = st.lists(st.integers(0, 250))
 sizes = st.lists(st.integers(1, 20), min_size=1)
@@ -66,7 +68,6 @@ def table(rows: Sequence[Sequence[str]], delimiter: str, end: str, finished: boo
     return (end.join(lines) + (end if finished else "")).encode()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "delimiter"),
     [

@@ -79,6 +79,7 @@ def test_archive_members_are_read_from_every_kind_of_source(
         assert lines(place, name) == LINES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("direction", [1, -1])
 def test_zip_archive_is_fetched_once_regardless_of_its_index_order(direction: int) -> None:
     file, store = io.BytesIO(), MemoryStore()
@@ -96,6 +97,7 @@ def test_zip_archive_is_fetched_once_regardless_of_its_index_order(direction: in
     assert reader.read_bytes < 1.1 * split.size_bytes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["all.tar.gz", "all.tar.bz2", "all.TAR.xz"])
 def test_a_tar_may_be_compressed(name: str, place: StorePlace) -> None:
     place.put(name, packed(name, FILES))
@@ -173,6 +175,7 @@ class Names(Mapper):
         yield self.context.input, value
 
 
+@pytest.mark.slow
 def test_job_sees_each_archive_member_under_its_own_path(tmp_path: Path) -> None:
     path = tmp_path / "all.zip"
     path.write_bytes(packed("all.zip", {"a.txt": b"1\n", "b/c.csv": b"2\n"}))

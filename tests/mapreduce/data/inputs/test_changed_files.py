@@ -12,6 +12,8 @@ from mapreduce.data import inputs
 from mapreduce.errors import JobError
 from tests.mapreduce.data.inputs.places import LocalPlace, place_of
 
+pytestmark = pytest.mark.slow
+
 OLD = random.Random(1).randbytes(10_000) * 1000
 CHANGES = {"shorter": OLD[:100], "same size": OLD[::-1], "longer": OLD + b"more"}
 
@@ -30,7 +32,6 @@ def check_fails_before_the_last_byte(blocks, received=0):
     assert received < len(OLD)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("change", CHANGES)
 @pytest.mark.parametrize("kind", ["local", "file", "memory", "http", "zip", "sftp", "ftp"])
 def test_file_change_between_two_blocks_fails_the_read(kind, change, tmp_path):
@@ -43,7 +44,6 @@ def test_file_change_between_two_blocks_fails_the_read(kind, change, tmp_path):
         place.remove("day.log")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["local", "file", "http", "store", "sftp", "ftp"])
 def test_file_removed_after_planning_fails_the_read(kind, tmp_path):
     with place_of(kind, tmp_path) as place:

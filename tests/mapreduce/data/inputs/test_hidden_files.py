@@ -43,7 +43,7 @@ def remedies(*paths):
     return [glob for glob in globs if "[!_]" not in glob], next(g for g in globs if "[!_]" in g)
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("given", "visible", "hidden"),
     [
@@ -62,7 +62,7 @@ def test_error_gives_globs_that_read_hidden_data_files_or_leave_them_out(given, 
     assert read(given, *including) == sorted(visible + hidden)
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.slow
 @pytest.mark.parametrize("container", ["zip", "gztar"])
 def test_error_gives_globs_for_the_members_of_an_archive(container):
     including, excluding = remedies(packed(folder_with("in", *PHOTOS, *NO_DATA), container))
@@ -102,7 +102,7 @@ def test_tgz_archive_with_hidden_data_must_be_unpacked():
         read(archive)
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.slow
 @pytest.mark.parametrize("container", ["", "zip", "gztar"])
 def test_markers_notes_and_named_outputs_are_skipped(container):
     folder = folder_with("in", "a.txt", "_rejected-m-00000.jsonl", *NO_DATA)
@@ -122,13 +122,14 @@ def test_log_decides_which_files_of_a_delta_table_are_data():
     assert Dataset.read("table").collect(runner="inline") == [{"id": 1}]
 
 
+@pytest.mark.slow
 def test_result_of_a_job_is_read_without_the_users_hidden_files():
     result = Job("numbers").run("range:2", output="out", runner="inline")
     folder_with("out", "_mine.csv")
     assert len(Job("again").run(result, runner="inline")) == 2
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.slow
 @pytest.mark.parametrize("container", ["", "zip"])
 def test_stored_job_of_an_earlier_plan_version_skips_hidden_data_files(container, monkeypatch):
     monkeypatch.setattr(plan_version, "LATEST", 4)

@@ -46,10 +46,12 @@ def test_task_size_grows_for_inputs_above_eight_gigabytes(tmp_path, size_bytes, 
     assert all(one.stop == after.start for one, after in pairwise(slices))
 
 
+@pytest.mark.slow
 def test_the_files_of_a_large_input_are_combined(tmp_path):
     assert len(planned(sparse(tmp_path, *[14 * MIB] * 700)).splits) < 450
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", [{"time_limit_s": 60}, {"memory_limit_bytes": GIB}])
 def test_splits_under_a_time_or_memory_limit_grow_only_if_too_numerous(
     tmp_path, monkeypatch, limit
@@ -61,10 +63,12 @@ def test_splits_under_a_time_or_memory_limit_grow_only_if_too_numerous(
     assert len(planned(path, **limit).splits) == 640
 
 
+@pytest.mark.slow
 def test_explicit_split_size_is_kept_for_a_large_input(tmp_path):
     assert len(planned(sparse(tmp_path, 20 * GIB), split_bytes=16 * MIB).splits) == 1280
 
 
+@pytest.mark.slow
 def test_stable_splits_grow_and_keep_their_boundaries_when_files_are_added(tmp_path):
     def borders(files: int) -> list[tuple[str, int]]:
         named = [InputSpec(sparse(tmp_path, *[4 * GIB] * files))]

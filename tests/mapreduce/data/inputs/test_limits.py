@@ -46,6 +46,7 @@ def test_line_length_and_depth_limits_must_be_positive(name):
         formats.reading(name)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("opening", "closing"), [("[", "]"), ('{"a":', "}")])
 def test_job_handles_json_nested_up_to_the_depth_limit(opening, closing, tmp_path):
     def run(depth, input_format="jsonlines"):
@@ -69,6 +70,7 @@ def depth_of(value):
     return 1 + max(map(depth_of, value.values() if isinstance(value, dict) else value), default=0)
 
 
+@pytest.mark.slow
 @given(st.recursive(TEXTS, lambda v: st.lists(v) | st.dictionaries(TEXTS, v), max_leaves=8))
 def test_brackets_in_json_strings_do_not_count_as_nesting(value):
     text = json.dumps([value]).encode()
@@ -76,6 +78,7 @@ def test_brackets_in_json_strings_do_not_count_as_nesting(value):
     assert not is_deeper(text, depth_of(value) + 1)
 
 
+@pytest.mark.slow
 def test_nested_archives_are_unpacked_up_to_the_depth_limit(tmp_path):
     def run(depth):
         name, content = "core.txt", b"core\n"

@@ -85,6 +85,7 @@ def test_a_missing_local_input_is_an_error(tmp_path: Path, missing: str) -> None
         plan("local", named, MemoryStore(), split_bytes=10)
 
 
+@pytest.mark.slow
 def test_splits_of_a_large_file_are_placed_on_the_nodes_of_its_extents() -> None:
     store = SpreadStore()
     line = b"y" * 99 + b"\n"
@@ -96,6 +97,7 @@ def test_splits_of_a_large_file_are_placed_on_the_nodes_of_its_extents() -> None
     assert [set(split.nodes) for split in splits] == places
 
 
+@pytest.mark.slow
 def test_slices_inside_a_long_line_are_not_marked_as_starting_a_record() -> None:
     store = SpreadStore()
     put(store, "/long", b"z" * (33 << 20))
@@ -147,7 +149,7 @@ def one_for_each_file(
     return [(os.path.basename(part.path), part.size_bytes) for part in parts]  # noqa: PTH119
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.slow
 @pytest.mark.parametrize("format", ["text", "csv", "pickle"])
 def test_task_per_file_gives_one_split_per_file_of_any_size(tmp_path: Path, format: str) -> None:
     sizes = {"a": 1, "b": 0, "c": 17 << 20, "d.gz": 90, "e": 1}
@@ -326,6 +328,7 @@ class NodeBySuffixStore(MemoryStore):
         return (key[-1],)
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.tuples(st.integers(1, 120), st.sampled_from("abc")), min_size=1, max_size=12),
     st.integers(10, 60),

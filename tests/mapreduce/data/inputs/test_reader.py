@@ -3,12 +3,16 @@
 import io
 from itertools import pairwise
 
+import pytest
+
 from dynamo import files
 from dynamo.store import MemoryStore
 from mapreduce.data import formats, inputs
 from mapreduce.data.inputs import InputSpec
 from mapreduce.data.inputs.reader import Fetched
 from mapreduce.data.slices import Slice
+
+pytestmark = pytest.mark.slow
 
 
 def test_each_slice_is_fetched_once_and_gives_the_same_lines() -> None:

@@ -12,6 +12,8 @@ from mapreduce.data.inputs import InputSpec, Split
 from mapreduce.data.inputs.recent_chunks import RecentChunks
 from tests.mapreduce.counting_store import CountingStore
 
+pytestmark = pytest.mark.slow
+
 MIB = 1 << 20
 
 

@@ -26,6 +26,7 @@ def planned():
     return place, read
 
 
+@pytest.mark.slow
 def test_task_reads_its_planned_files_at_any_stage_of_a_replacement(monkeypatch):
     waits = []
 

@@ -179,6 +179,7 @@ def test_appending_to_a_file_changes_only_its_last_split(tmp_path):
     assert before[:-1] == after[:-1]
 
 
+@pytest.mark.slow
 def test_splits_of_a_single_file_do_not_depend_on_its_name(tmp_path):
     store = PlacedStore(6)
     planned(tmp_path, {"book.txt": 9 * MIB})

@@ -143,6 +143,7 @@ def test_file_with_gzip_content_encoding_is_decompressed_once(name: str, tmp_pat
         assert content(f"{address}/{name}") == b"line\n" * 9
 
 
+@pytest.mark.slow
 def test_streamed_download_may_outlast_the_default_request_timeout(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -190,6 +191,7 @@ APACHE = """<html><head><title>Index of /logs</title></head><body><pre>
 </pre></body></html>"""
 
 
+@pytest.mark.slow
 def test_sort_and_parent_links_in_a_web_index_are_ignored(tmp_path: Path) -> None:
     class Index(WithRanges):
         def list_directory(self, path: str | os.PathLike[str]) -> io.BytesIO:

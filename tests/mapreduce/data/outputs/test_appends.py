@@ -140,6 +140,7 @@ READERS = [(kind, read) for kind in KINDS for read in (as_input, as_snapshot)]
 READERS += [("store", as_description)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "read"), [*READERS, ("store", as_download)])
 def test_appends_around_every_listing_leave_one_committed_state(kind, read, tmp_path):
     place = with_old_rows(place_of(kind, tmp_path))
@@ -210,6 +211,7 @@ def test_marker_of_an_append_in_a_restored_backup_is_refused(kind, read, tmp_pat
         read(place)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("moment", range(4))
 @pytest.mark.parametrize(("kind", "read"), READERS)
 def test_partition_replaced_between_appends_is_not_mixed(kind, read, moment, tmp_path):
@@ -245,6 +247,7 @@ def test_repeated_replacement_of_partitions_is_not_recorded_as_an_append():
     assert commit_locking.begun_in(folder) is None
 
 
+@pytest.mark.slow
 def test_success_records_only_the_latest_appends(monkeypatch):
     monkeypatch.setattr(appends, "MAX_TAGS", 2)
     place = with_old_rows(place_of("store", Path()))

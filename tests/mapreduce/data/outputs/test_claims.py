@@ -51,6 +51,7 @@ def test_dead_runs_folder_with_other_files_is_refused_and_unchanged(tmp_path, ot
     assert set(folder.rglob("*")) == before
 
 
+@pytest.mark.slow
 def test_a_run_that_may_be_alive_keeps_its_files(tmp_path):
     part = part_of(output := output_of_run(tmp_path, "first"))
     with pytest.raises(OutputExists):  # The run has no claim yet, like a run on a standing cluster.
@@ -62,6 +63,7 @@ def test_a_run_that_may_be_alive_keeps_its_files(tmp_path):
         assert list(output.read_part(part)) == [b"first"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("update", ["", "first"])
 @pytest.mark.parametrize("how", [{}, {"overwrite": True}, {"append": True}], ids=str)
 def test_unlocked_claim_of_another_host_keeps_its_files_and_blocks_no_run(
@@ -76,6 +78,7 @@ def test_unlocked_claim_of_another_host_keeps_its_files_and_blocks_no_run(
         assert Dataset.read(tmp_path).collect(runner="inline") == ["0"]
 
 
+@pytest.mark.slow
 def test_later_commit_fails_when_two_hosts_create_the_same_output(tmp_path):
     with (output := output_of_run(tmp_path, "first")).claimed():
         part = part_of(output)

@@ -62,12 +62,14 @@ def test_partitioned_output_is_read_back_by_jobs_pyarrow_and_duckdb(
     assert by_name(dict(zip(found.columns, row)) for row in found.fetchall()) == ROWS
 
 
+@pytest.mark.slow
 def test_all_partition_folders_share_one_schema(tmp_path: Path) -> None:
     write(tmp_path / "out", [{"y": 1, "x": 6}, {"y": 2, "x": 0.5}], by="y")
     table = pyarrow.dataset.dataset(tmp_path / "out", partitioning="hive").to_table()
     assert table.to_pylist() == [{"x": 6.0, "y": 1}, {"x": 0.5, "y": 2}]
 
 
+@pytest.mark.slow
 def test_partition_folder_names_follow_the_hive_convention(tmp_path: Path) -> None:
     values = [True, 1, 1.5, datetime.date(2024, 5, 1), ""]
     results = [write(tmp_path / repr(value), [{"v": value, "x": 0}], by="v") for value in values]
@@ -75,6 +77,7 @@ def test_partition_folder_names_follow_the_hive_convention(tmp_path: Path) -> No
     assert folders == {"v=true", "v=1", "v=1.5", "v=2024-05-01", "v="}
 
 
+@pytest.mark.slow
 def test_empty_partitioned_output_contains_only_the_success_marker(tmp_path: Path) -> None:
     assert list(write(tmp_path / "out", [])) == []
     assert [path.name for path in (tmp_path / "out").iterdir()] == ["_SUCCESS"]

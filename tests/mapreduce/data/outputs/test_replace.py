@@ -119,6 +119,7 @@ def test_undoing_the_replacement_of_an_earlier_release_deletes_its_merged_file()
     assert complete(place) == OLD
 
 
+@pytest.mark.slow
 def test_a_master_that_pauses_before_any_write_does_not_harm_its_successor():
     class Pause:
         def __init__(self, place, writes):
@@ -156,6 +157,7 @@ def test_commit_does_not_overwrite_another_jobs_concurrent_output():
     assert complete(place) == OLD
 
 
+@pytest.mark.slow
 def test_failed_replacement_keeps_a_link_to_the_output_folder(tmp_path, monkeypatch):
     (tmp_path / "target").mkdir()
     link = tmp_path / "link"

@@ -60,6 +60,7 @@ def test_summary_of_another_programs_success_file_is_empty(store, output, conten
     assert output.summary() == {}
 
 
+@pytest.mark.slow
 def test_summary_raises_if_the_success_file_is_unreadable(store, output):
     long_summary = {"job": "wc", "counters": list(range(50_000))}
     files.write(store, "/out/_SUCCESS", io.BytesIO(json.dumps(long_summary).encode()))

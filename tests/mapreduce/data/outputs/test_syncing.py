@@ -8,6 +8,8 @@ import pytest
 from mapreduce import Job
 from mapreduce.data.outputs.tree import TreeOutput
 
+pytestmark = pytest.mark.slow
+
 ROWS = [{"day": 1, "n": 1}, {"day": 2, "n": 2}]
 
 

@@ -71,6 +71,7 @@ def test_an_update_is_complete_or_absent_wherever_its_process_dies(kind, replace
     assert number > 8
 
 
+@pytest.mark.slow
 def test_a_master_that_pauses_before_any_write_adds_no_row_twice():
     class Pause:
         def __init__(self, place, writes):
@@ -94,6 +95,7 @@ def test_a_master_that_pauses_before_any_write_adds_no_row_twice():
     assert writes > 8
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["folder", "file"])
 def test_concurrent_updates_of_different_partitions_all_succeed(kind, tmp_path, monkeypatch):
     monkeypatch.setattr(url, "_LOCK_RETRY_S", 0.02)

@@ -16,6 +16,8 @@ from tests.dynamo.backup import stores
 from tests.mapreduce import logins
 from tests.mapreduce.logins import FTPHandler
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(params=logins.KINDS)
 def server(request):
@@ -27,7 +29,6 @@ def read(url):
     return [line for _, line in Job("read", reducers=0, max_attempts=1).run(url, runner="inline")]
 
 
-@pytest.mark.slow
 def test_threads_sharing_a_connection_receive_their_own_replies(server, tmp_path):
     fs, folder = remote.opened(f"{server.address}{tmp_path}")
 
@@ -41,7 +42,6 @@ def test_threads_sharing_a_connection_receive_their_own_replies(server, tmp_path
     assert contents == [b"%d" % number * 10_000 for number in range(32)]
 
 
-@pytest.mark.slow
 def test_output_is_written_despite_dropped_connections(server, tmp_path):
     content = random.Random(1).randbytes(9 << 20)
     output = open_output("local", f"{server.address}{tmp_path}/out", MemoryStore())
@@ -62,7 +62,6 @@ def test_a_full_disk_fails_the_write(server):
     assert fs.exists("/dev/full")
 
 
-@pytest.mark.slow
 def test_a_backup_is_written_and_restored(server, tmp_path):
     store, folder = MemoryStore(), open_folder(f"{server.address}{tmp_path}/backups")
     stores.fill(store)
@@ -140,7 +139,6 @@ def test_an_ftp_listing_that_succeeds_without_readable_entries_is_refused(
         read(f"{server.address}{tmp_path}")
 
 
-@pytest.mark.slow
 def test_sftp_server_without_the_rename_extension_can_replace_files(tmp_path, monkeypatch):
     def unknown_extension(client, *paths):
         client._request(paramiko.sftp.CMD_EXTENDED, "unknown-rename", *paths)

@@ -14,6 +14,8 @@ from mapreduce import Dataset
 from mapreduce.data.remote import known_hosts
 from tests.mapreduce import logins
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def server():
@@ -33,7 +35,6 @@ def write(server, folder):
     Dataset.from_items(["secret"]).write(f"{server.address}{folder}/out", runner="inline")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("lines", "outcome"),
     [
@@ -57,7 +58,6 @@ def test_sftp_output_is_refused_if_the_host_key_differs_or_is_revoked(
     assert (tmp_path / "out").exists() == (outcome in ("known", "unknown"))
 
 
-@pytest.mark.slow
 def test_backups_and_archives_check_hashed_known_hosts_entries(server, known, tmp_path):
     file, parts = known
     file.write_text("{name} {other}".format(**parts))

@@ -9,6 +9,8 @@ from mapreduce.data.outputs import open_output
 from mapreduce.errors import InputMissing, JobError, OutputExists
 from tests.mapreduce import s3
 
+pytestmark = pytest.mark.slow
+
 
 def found(path: str) -> list[str]:
     splits = inputs.plan("local", [InputSpec(path)], MemoryStore(), split_bytes=1 << 20)
@@ -30,7 +32,6 @@ def test_s3_folder_does_not_match_longer_names_with_the_same_prefix() -> None:
         found(f"{folder}/lo")
 
 
-@pytest.mark.slow
 def test_s3_folder_marker_is_neither_input_nor_existing_output() -> None:
     folder = s3.new_folder()
     put(f"{folder}/log/", b"")

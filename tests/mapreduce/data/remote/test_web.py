@@ -43,6 +43,7 @@ def test_file_is_read_whole_if_http_head_understates_its_size(reported, tmp_path
         assert read(f"{address}/a.txt") == LINES
 
 
+@pytest.mark.slow
 def test_read_fails_if_http_head_overstates_the_file_size(tmp_path):
     class Wrong(WrongHead):
         size_bytes = len(TEXT) + 7
@@ -51,6 +52,7 @@ def test_read_fails_if_http_head_overstates_the_file_size(tmp_path):
         read(f"{address}/a.txt")
 
 
+@pytest.mark.slow
 def test_read_fails_if_a_range_response_is_longer_than_declared(tmp_path):
     class Longer(WithRanges):
         def do_GET(self):  # noqa: N802
@@ -66,6 +68,7 @@ def test_read_fails_if_a_range_response_is_longer_than_declared(tmp_path):
         read(f"{address}/a.txt")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sent", ["short", "shifted"])
 def test_short_range_response_is_continued_and_shifted_range_is_refused(sent, tmp_path):
     class Own(WithRanges):
@@ -127,6 +130,7 @@ def with_clock(modified_at):
     return Clocked
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("modified_at", "splits"), [(lambda now: now, 1), (lambda now: 2_000_000_000, 3)]
 )
@@ -204,6 +208,7 @@ def test_the_proxy_is_used_unless_the_server_is_exempt(tmp_path, monkeypatch):
             read(f"{address}/behind.txt")
 
 
+@pytest.mark.slow
 def test_web_index_links_are_found_in_any_html_syntax(tmp_path):
     names = ["R&D.txt", "bare.txt", "it's.txt", "part.txt"]
     (folder := tmp_path / "data").mkdir()
@@ -265,6 +270,7 @@ def with_content_encoding(encoding):
     return Labelled
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["all.tgz", "all.tar.gz"])
 def test_archive_with_gzip_content_encoding_is_decompressed_once(name, tmp_path):
     with tarfile.open(tmp_path / name, "w:gz") as archive:
@@ -273,6 +279,7 @@ def test_archive_with_gzip_content_encoding_is_decompressed_once(name, tmp_path)
         assert read(f"{address}/{name}") == LINES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("label", ["UTF-8", "aws-chunked", "UTF-8, gzip"])
 def test_content_encoding_that_is_not_a_compression_is_ignored(label, tmp_path):
     if "gzip" in label:
@@ -281,6 +288,7 @@ def test_content_encoding_that_is_not_a_compression_is_ignored(label, tmp_path):
         assert read(f"{address}/a.txt") == LINES
 
 
+@pytest.mark.slow
 def test_an_unknown_compression_is_not_read_as_text(tmp_path):
     with (
         served(with_content_encoding("br"), tmp_path) as address,
@@ -289,6 +297,7 @@ def test_an_unknown_compression_is_not_read_as_text(tmp_path):
         read(f"{address}/a.txt")
 
 
+@pytest.mark.slow
 def test_folder_page_that_is_sent_compressed_is_listed(tmp_path):
     class Compressing(WithRanges):
         def list_directory(self, path):

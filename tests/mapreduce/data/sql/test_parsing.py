@@ -92,6 +92,7 @@ def test_random_sql_gives_a_value_for_each_row_or_a_job_error():
     assert accepted > 30
 
 
+@pytest.mark.slow
 @pytest.mark.alone
 def test_connection_starts_no_thread():
     def threads():

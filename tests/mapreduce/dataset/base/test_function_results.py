@@ -14,6 +14,8 @@ from mapreduce.engine.plan import plan_version
 from mapreduce.errors import JobError
 from mapreduce.values.snapshots import snapshot
 
+pytestmark = pytest.mark.slow
+
 SALES = Dataset.from_arrow(pandas.DataFrame({"shop": list("aab"), "day": list("xyz"), "sold": 4}))
 
 
@@ -143,7 +145,6 @@ def test_frame_within_a_pair_is_one_item(run):
     assert [len(frame) for _, frame in pairs] == [2, 1]
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("way", [in_lists, in_pairs, awaited])
 @pytest.mark.parametrize("kind", [list, iter])
 def test_frame_among_the_items_of_a_list_function_is_refused(way, kind, run):

@@ -10,6 +10,8 @@ from mapreduce import Dataset
 from mapreduce.errors import JobFailed
 from mapreduce.runners.cluster.client import Cluster
 
+pytestmark = pytest.mark.slow
+
 HERE = {"runner": "inline"}
 OLD = [{"day": 1, "n": -1}]
 
@@ -127,7 +129,6 @@ def test_reuse_does_not_repeat_the_failure_of_a_bad_day(monkeypatch, tmp_path):
     assert write(rows, overwrite=True, reuse=True) >= 9
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("output", ["/losses/out", "keys:losses:"])
 def test_cluster_keeps_files_and_keys(common_cluster, output):
     def pairs(bad):

@@ -11,13 +11,15 @@ from mapreduce import Dataset
 from mapreduce.errors import JobError, JobFailed
 from tests.support.spark import needs_spark, stop_java
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(
     scope="module",
     params=[
         "inline",
-        pytest.param("local", marks=pytest.mark.slow),
-        pytest.param("cluster", marks=pytest.mark.slow),
+        "local",
+        "cluster",
         pytest.param("spark", marks=[pytest.mark.long, needs_spark]),
     ],
 )
@@ -93,7 +95,6 @@ def test_rejects_before_persist_are_counted_once(tmp_path):
             dataset.count(max_rejects=1)
 
 
-@pytest.mark.slow
 def test_skipped_records_count_towards_max_rejects():
     inverses = Dataset.range(2, per_task=2).map(lambda number: 1 / number)
     options: Any = {"skip_bad_records": 1, "max_attempts": 1, "processes": 1}
@@ -102,7 +103,6 @@ def test_skipped_records_count_towards_max_rejects():
         inverses.collect(max_rejects=0, **options)
 
 
-@pytest.mark.slow
 def test_reuse_with_max_rejects_reruns_tasks_that_rejected_items(monkeypatch, capsys):
     def fetch(number):
         print("call", number)

@@ -20,6 +20,8 @@ from mapreduce.engine.usercode.isolation.per_process import new_scope
 from mapreduce.errors import JobError, JobFailed
 from tests.support.waiting import DEADLINE_S
 
+pytestmark = pytest.mark.slow
+
 sync_and_async = pytest.mark.parametrize("is_async", [False, True], ids=["sync", "async"])
 
 
@@ -58,7 +60,6 @@ def run(dataset: Dataset[Any], folder: Path, **options: Any) -> tuple[list[Any],
     return items, lines_of(*output.glob("_rejected-*"))
 
 
-@pytest.mark.max_cases(quick=1)
 @sync_and_async
 def test_retries_and_reject_record_receive_the_unmodified_item(
     is_async: bool, tmp_path: Path
@@ -98,7 +99,6 @@ def test_exhausted_retries_fail_the_task_by_default(is_async: bool) -> None:
         numbers().map(maybe_async(lambda n: 1 / n, is_async), retries=1).collect(runner="inline")
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("form", ["list", "async", "arrow", "numpy", "pandas"])
 def test_failing_batch_is_retried_and_then_bisected(form: str, tmp_path: Path) -> None:
     is_list = form in ("list", "async")
@@ -206,14 +206,12 @@ def test_empty_input_or_output_does_not_count_as_rejecting_every_item() -> None:
     assert nothing.collect(runner="inline") == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("per_task", [None, 2, 50])
 def test_take_reads_past_the_rejected_items(per_task: int | None) -> None:
     late = Dataset.range(40, per_task=20).map(lambda n: n // (n > 30), per_task=per_task, **REJECT)
     assert late.take(1, runner="inline") == [31]
 
 
-@pytest.mark.slow
 def test_rejects_print_one_traceback_and_counts_without_secrets(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -234,7 +232,6 @@ def test_rejects_print_one_traceback_and_counts_without_secrets(
     assert secret not in printed
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("per_task", [None, 2])
 def test_reuse_reruns_only_tasks_that_rejected_every_item(
     per_task: int | None,

@@ -40,6 +40,7 @@ def paths(tmp_path):
     return Dataset.from_items(sorted(tmp_path.iterdir()), per_task=2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("wrap", "unwrap"),
     [
@@ -55,6 +56,7 @@ def test_item_that_lazily_reads_a_corrupt_file_is_rejected(paths, wrap, unwrap, 
     assert "warning" not in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_retry_of_an_open_file_warns_once(paths, capsys, monkeypatch):
     monkeypatch.setattr("mapreduce.dataset.base.retries.FIRST_DELAY_S", 1e-6)
     opened = paths.map(lambda path: LazyNumber(path.open()))
@@ -62,6 +64,7 @@ def test_retry_of_an_open_file_warns_once(paths, capsys, monkeypatch):
     assert capsys.readouterr().err.count("may have consumed") == 1
 
 
+@pytest.mark.slow
 def test_each_retry_reads_an_in_memory_stream_afresh(paths, capsys, monkeypatch):
     monkeypatch.setattr("mapreduce.dataset.base.retries.FIRST_DELAY_S", 1e-6)
     opened = paths.map(lambda path: LazyNumber(io.BytesIO(path.read_bytes())))
@@ -69,6 +72,7 @@ def test_each_retry_reads_an_in_memory_stream_afresh(paths, capsys, monkeypatch)
     assert "warning" not in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_read_error_while_copying_an_item_is_raised(paths):
     async def load(lazy):
         return lazy.load()

@@ -22,6 +22,7 @@ from tests.mapreduce.dataset.databases.support import (
 )
 
 
+@pytest.mark.slow
 def test_from_database_runs_its_query_immediately_and_only_once(connect):
     db = commit(connect(), "create table t (n int)", "insert into t values (1), (2), (3)")
     placeholder = "?" if isinstance(db, sqlite3.Connection) else "%s"
@@ -48,6 +49,7 @@ def test_empty_result_keeps_its_column_names(connect):
     assert dataset.to_arrow(**INLINE).to_pydict() == {"n": [], "text": []}
 
 
+@pytest.mark.slow
 def test_column_keeps_its_type_in_a_task_that_sees_only_nulls(connect_sqlite):
     query = "select 1 as n, 'a' as text union all select null, null"
     dataset = Dataset.from_database(connect_sqlite(), query, per_task=1)
@@ -87,6 +89,7 @@ def temporary(tmp_path, monkeypatch):
     return folder
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("per_task", [None, 300])
 def test_query_rows_staged_on_disk_are_deleted_with_their_dataset(
     connect, low_staging_thresholds, temporary, per_task
@@ -107,6 +110,7 @@ def test_query_that_fails_halfway_leaves_no_file(connect_sqlite, low_staging_thr
     assert list(temporary.iterdir()) == []
 
 
+@pytest.mark.slow
 def test_identical_query_results_staged_on_disk_can_be_joined(
     connect_sqlite, low_staging_thresholds
 ):
@@ -134,6 +138,7 @@ def test_long_database_reads_and_writes_show_progress(
     assert ("rows read: 1" in printed) == ("rows loaded: 1 of 1" in printed) == is_shown
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("last", [numpy.int64(1), numpy.float32(1.5), numpy.True_, numpy.array(1)])
 def test_sqlite_compares_a_numpy_query_value_as_a_number(connect_sqlite, last):
     query = f"select n from ({counting_to(2)}) where n > "
@@ -142,6 +147,7 @@ def test_sqlite_compares_a_numpy_query_value_as_a_number(connect_sqlite, last):
         assert newer.collect(**INLINE) == [{"n": 2}]
 
 
+@pytest.mark.slow
 def test_query_values_may_be_a_read_only_dict(connect_sqlite):
     class ReadOnly(dict):  # like the `request.args` of Flask
         def __setitem__(self, name, value):
@@ -154,6 +160,7 @@ def test_query_values_may_be_a_read_only_dict(connect_sqlite):
     assert rows.collect(**INLINE) == [{"town": "Oslo"}]
 
 
+@pytest.mark.slow
 def test_labels_of_a_series_of_query_values_are_not_ignored(connect_sqlite):
     pandas = pytest.importorskip("pandas")
     values = pandas.Series([20, 10], index=[1, 0])

@@ -24,6 +24,7 @@ def db(connect_sqlite):
     return commit(connect_sqlite(), "create table t (n)")
 
 
+@pytest.mark.slow
 def test_native_sqlite_values_survive_write_and_read_unchanged(db):
     values = [None, 2**63 - 1, 7.0, 1e-320, float("inf"), "7", "", "Malmö\0", b"", b"\xfe\0"]
     rows(*values).write_database(db, "t", **INLINE)
@@ -31,6 +32,7 @@ def test_native_sqlite_values_survive_write_and_read_unchanged(db):
     assert repr([row["n"] for row in copied]) == repr(values)
 
 
+@pytest.mark.slow
 def test_non_native_values_are_converted_to_sqlite_types(db):
     pairs = [
         (numpy.int64(5), 5),
@@ -56,6 +58,7 @@ def test_non_native_values_are_converted_to_sqlite_types(db):
     assert db.execute("select n from t").fetchall() == [(stored,) for _, stored in pairs]
 
 
+@pytest.mark.slow
 def test_connection_with_custom_row_and_text_factories_works(db):
     db.row_factory = lambda cursor, row: "the user's own row"
     db.text_factory = bytes
@@ -97,6 +100,7 @@ def test_commit_that_a_reader_blocks_keeps_pending_statements(db, connect_sqlite
     assert numbers_in(writer) == [0]
 
 
+@pytest.mark.slow
 def test_full_database_keeps_its_old_rows(db):
     commit(db, "insert into t values (0)", "pragma max_page_count = 10")
     with pytest.raises(sqlite3.OperationalError, match="full"):

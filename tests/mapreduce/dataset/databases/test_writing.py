@@ -28,6 +28,7 @@ def db(connect):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("mode", "expected"), [("append", [0, 1, 2]), ("overwrite", [1, 2])])
 def test_successful_write_commits_rows_and_pending_statements(db, connect, mode, expected):
     begin(db, "insert into log values (7)")
@@ -62,6 +63,7 @@ def test_invalid_write_fails_before_job_runs_and_keeps_pending_statements(
     assert (numbers_in(db), numbers_in(db, "log")) == ([0], [7])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_pending", [False, True])
 @pytest.mark.parametrize(
     ("items", "message"),
@@ -84,6 +86,7 @@ def test_failed_write_rolls_back_only_its_own_changes(db, connect, items, messag
     assert numbers_in(connect(), "log") == []
 
 
+@pytest.mark.slow
 def test_fields_match_quoted_columns_by_name(db):
     commit(db, 'create table "Order %s" ("group" text, "5% ""off""?" int)')
     items = [{"group": "'); --", '5% "off"?': 1}, {'5% "off"?': 2, "group": "\\N\t\n"}]
@@ -104,6 +107,7 @@ def test_table_that_refers_to_itself_can_be_overwritten(db):
     assert numbers_in(db) == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_persisted", [False, True])
 def test_overwrite_with_rejects_needs_max_rejects(connect_sqlite, capsys, is_persisted):
     db = commit(connect_sqlite(), "create table t (n)", "insert into t values (0)")

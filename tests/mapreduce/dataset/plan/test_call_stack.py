@@ -13,6 +13,8 @@ from mapreduce import Cluster, Dataset
 from mapreduce.dataset.plan import call_stack
 from mapreduce.errors import JobError, JobFailed
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline", "max_attempts": 1}
 
 
@@ -47,7 +49,7 @@ def repeated(operation, count):
     return rows
 
 
-@pytest.mark.max_cases(quick=1, slow=2)
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("operation", OPERATIONS)
 def test_task_applies_a_thousand_operations(operation):
     limits = sys.getrecursionlimit(), resource.getrlimit(resource.RLIMIT_STACK)
@@ -59,7 +61,6 @@ def endless_sort(row):
     return sorted([row], key=endless_sort)
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="a running process can't enlarge its stack")
 def test_endless_recursion_after_a_long_chain_does_not_crash():
     with pytest.raises(JobFailed, match="RecursionError"):
@@ -91,7 +92,6 @@ def test_distinct_accepts_the_deepest_json(value, tmp_path):
     assert Dataset.read(tmp_path / "in.jsonl").distinct().collect(**INLINE) == [{"thread": value}]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("deepest", "too_deep"),
     [(nested(98), nested(99)), (nested(49, in_list), [nested(97)])],

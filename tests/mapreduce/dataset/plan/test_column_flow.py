@@ -75,18 +75,20 @@ def test_every_output_has_same_columns_for_empty_and_non_empty_input(source, ver
     assert not capsys.readouterr().err
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.slow
 @pytest.mark.parametrize("ending", ["parquet", "csv"])
 def test_schema_of_file_without_rows_lists_all_columns(ending):
     trips(ending, 0)
     assert Dataset.read("trips").schema(**INLINE).names == ["line", "stops", "km", "year"]
 
 
+@pytest.mark.slow
 def test_empty_data_frame_keeps_its_time_zone():
     frame = pandas.DataFrame({"at": pandas.Series(dtype="datetime64[us, Europe/Rome]")})
     assert written_types(Dataset.from_pandas(frame)) == [("at", "timestamp[us, tz=Europe/Rome]")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("told", [(), ("columns",), ("columns", "types")])
 def test_empty_join_side_warns_unless_its_column_types_are_known(told, capsys):
     Path("fines.jsonl").touch()
@@ -96,12 +98,13 @@ def test_empty_join_side_warns_unless_its_column_types_are_known(told, capsys):
     assert ("a side of a join has no rows" in capsys.readouterr().err) == ("types" not in told)
 
 
+@pytest.mark.slow
 def test_limit_zero_keeps_column_names_and_types():
     data = trips("parquet", 2)
     assert written_types(data.limit(0)) == written_types(data)
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["left", "outer"])
 @pytest.mark.parametrize("by_rows", [False, True])
 def test_empty_join_side_still_adds_its_columns(how, by_rows):
@@ -112,7 +115,7 @@ def test_empty_join_side_still_adds_its_columns(how, by_rows):
     assert written_types(joined)[-1] == ("cents", "int16")
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "without",
     [
@@ -127,6 +130,7 @@ def test_dropped_column_does_not_affect_types_after_join(without):
     assert written_types(ours.join(without(theirs), on="id")) == written_types(ours)
 
 
+@pytest.mark.slow
 def test_empty_output_with_unknown_types_suggests_explicit_format(capsys):
     rows = Dataset.from_items([{"line": "U1"}, {"line": ""}], per_task=1)
     written_types(rows.filter(lambda row: row["line"]))
@@ -170,6 +174,7 @@ def test_an_unused_column_is_not_shuffled(verbs, is_delta):
     assert shuffled_bytes(verbs(scans(is_delta))) < 20_000
 
 
+@pytest.mark.slow
 def test_an_unused_column_is_not_read():
     data = scans()
     pages = pq.read_metadata("scans.parquet").row_group(0).column(2)
@@ -194,7 +199,7 @@ def test_errors_about_unused_columns_are_still_raised(verbs, message):
         verbs(scans()).select("id").collect(**INLINE)
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "use",
     [

@@ -46,19 +46,21 @@ COPIES = {
 }
 
 
-@pytest.mark.max_cases(quick=8)
+@pytest.mark.slow
 @pytest.mark.parametrize("copy", COPIES.values(), ids=COPIES)
 def test_copied_fields_keep_their_text(both_paths, copy):
     copy(releases()).write("out.csv", **HERE)
     assert sorted(text_of("out.csv")) == LINES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("layout", [{"files": 2}, {"file_size": "1M"}])
 def test_text_is_kept_in_any_file_layout(layout):
     releases().filter(bool).write("out.csv", **layout, **HERE)
     assert text_of("out.csv") == LINES
 
 
+@pytest.mark.slow
 def test_numbers_and_dates_keep_their_text_after_an_operation_that_reads_ahead(both_paths):
     rows = releases().filter("id > 0").map_batches(list).select("version", "size", "day")
     rows.write("out.csv", **HERE)
@@ -71,6 +73,7 @@ def test_function_may_move_a_value_or_replace_it():
     assert text_of("out.csv") == ["1.10,2.1", "1.1,2.1", "2,3.0"]
 
 
+@pytest.mark.slow
 def test_no_text_is_recorded_if_only_aggregates_reach_the_output(both_paths, monkeypatch):
     monkeypatch.delattr(spellings.Spellings, "record")
     totals = releases().map(typed).aggregate("ok", most=("version", "max")).sort("ok")
@@ -78,11 +81,13 @@ def test_no_text_is_recorded_if_only_aggregates_reach_the_output(both_paths, mon
     assert text_of("out.csv") == ["False,2.0", "True,1.1"]
 
 
+@pytest.mark.slow
 def test_operations_after_a_function_still_see_types():
     releases().filter(bool).filter("size > 999").sort("version").write("out.csv", **HERE)
     assert text_of("out.csv") == ["1,1.1,2000.0,TRUE,NA,5/13/2024", "2,1.1,2000.0,true,,12/31/2024"]
 
 
+@pytest.mark.slow
 def test_parts_of_a_split_do_not_depend_on_the_output_format():
     rows = Dataset.read(write("in.csv", "n\n" + "".join(f"{n}.50\n" for n in range(40))))
     part, _ = rows.split([0.5, 0.5])
@@ -109,6 +114,7 @@ def test_regional_notation_is_kept_only_with_its_delimiter(both_paths, copy, out
     assert text_of("out") == [line]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [float, Decimal, numpy.float64])
 def test_computed_numbers_beside_copied_ones_are_read_back_correctly(number):
     def repriced(row):
@@ -130,6 +136,7 @@ def test_texts_are_kept_for_more_rows_than_a_task_holds_at_once():
         assert text_of(name) == lines
 
 
+@pytest.mark.slow
 def test_function_after_a_shuffle_receives_a_string_that_sql_has_made():
     texts = releases().with_columns({"n": "n::varchar"}).sort("id")
     texts.map(lambda row: (row["id"], row["n"] and row["n"] + "!")).write("out.csv", **HERE)
@@ -159,7 +166,7 @@ MODIFYING = {
 }
 
 
-@pytest.mark.max_cases(quick=8)
+@pytest.mark.slow
 @pytest.mark.parametrize("modifying", MODIFYING.values(), ids=MODIFYING)
 def test_values_that_a_filter_or_key_function_stores_are_not_converted(both_paths, modifying):
     def modify(row):
@@ -171,6 +178,7 @@ def test_values_that_a_filter_or_key_function_stores_are_not_converted(both_path
     assert sorted(text_of("out.csv")) == ["7,'7',1.1", "NA,'NA',1.1", "high,'high',2.0"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("string", ["7", "NA", "high"])
 def test_both_branches_after_a_filter_receive_the_string_that_it_stores(string):
     def modify(row):
@@ -184,6 +192,7 @@ def test_both_branches_after_a_filter_receive_the_string_that_it_stores(string):
     assert sorted(text_of("out.csv")) == [f"{n},{string},{string}" for n in (1, 2, 3)]
 
 
+@pytest.mark.slow
 def test_string_that_a_filter_stores_in_a_row_without_a_header_is_not_converted():
     def modify(row):
         row[1] = "7"
@@ -194,6 +203,7 @@ def test_string_that_a_filter_stores_in_a_row_without_a_header_is_not_converted(
     assert text_of("out.csv") == ["'7'"]
 
 
+@pytest.mark.slow
 def test_strings_in_lists_that_are_joined_as_pairs_are_unchanged():
     rows = Dataset.read(write("in.csv", "1,9.5\n"), format="csv:header=no")
     joined = Dataset.from_items([[1, "a"]]).filter(bool).join(rows)
@@ -208,6 +218,7 @@ def test_regional_number_that_moves_to_another_field_is_written_in_plain_notatio
     assert text_of("out") == ["9,5;9.5", "200,5;100.125"]
 
 
+@pytest.mark.slow
 def test_function_after_a_shuffle_receives_the_types_of_files_with_different_fields():
     files = [write("a.csv", "id,note\n1,x\n3,y\n"), write("b.csv", "id,price\n2,7.10\n")]
     doubled = Dataset.read(*files).sort("id").map(lambda row: (row["id"], row.get("price", 0) * 2))
@@ -215,6 +226,7 @@ def test_function_after_a_shuffle_receives_the_types_of_files_with_different_fie
     assert text_of("out.csv") == ["1,0", "2,14.2", "3,0"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("how", "line"), [("semi", "1,3.10!"), ("anti", "9,007!")])
 def test_field_does_not_take_the_type_of_its_namesake_in_a_filtering_join(how, line):
     rows = Dataset.from_items([{"id": 1, "version": "3.10"}, {"id": 9, "version": "007"}])
@@ -223,6 +235,7 @@ def test_field_does_not_take_the_type_of_its_namesake_in_a_filtering_join(how, l
     assert text_of("out.csv") == [line]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [{}, {"per_task": 1}, {"format": "pandas"}])
 def test_function_on_groups_receives_types(both_paths, options):
     def highest(shop, rows):
@@ -234,11 +247,13 @@ def test_function_on_groups_receives_types(both_paths, options):
     assert text_of("out.csv") == ["a,10.5"]
 
 
+@pytest.mark.slow
 def test_counts_by_a_field_remain_pairs(both_paths):
     releases().count_by("id").sort(reverse=True).write("out.csv", **HERE)
     assert text_of("out.csv") == ["3,1", "2,1", "1,1"]
 
 
+@pytest.mark.slow
 def test_keys_from_the_other_side_of_a_join_are_not_converted():
     visits = Dataset.from_items([{"id": 1}, {"id": "guest"}])
     visits.join(releases().select("id"), "left", on="id").map(dict).write("out.csv", **HERE)
@@ -261,6 +276,7 @@ def test_computed_date_takes_the_notation_of_its_field(copied, computed):
     assert text_of("out.csv") == [f"1,{computed}", f"0,{copied}"]
 
 
+@pytest.mark.slow
 def test_number_that_moves_into_a_regional_field_takes_its_notation():
     rows = Dataset.read(write("in.csv", "price;usual\n9,5;0.5\n;1.125\n"))
     filled = rows.map(lambda row: {"price": row["price"] or row["usual"]})
@@ -268,6 +284,7 @@ def test_number_that_moves_into_a_regional_field_takes_its_notation():
     assert text_of("out") == ["9,5", "1,125"]
 
 
+@pytest.mark.slow
 def test_computed_number_in_a_row_without_a_header_takes_the_notation_of_its_field():
     rows = Dataset.read(write("in.csv", "0;9,5\n1;2\n"), format="csv:header=no:delimiter=semicolon")
     repriced = rows.map(lambda row: [1, 1.234] if row[0] else row)
@@ -275,18 +292,21 @@ def test_computed_number_in_a_row_without_a_header_takes_the_notation_of_its_fie
     assert text_of("out") == ["0;9,5", "1;1,234"]
 
 
+@pytest.mark.slow
 def test_renamed_field_has_no_decimal_comma_between_commas():
     rows = Dataset.read(write("in.csv", "id;price\n1;9,5\n2;1,234\n")).rename({"price": "cost"})
     rows.sort("id").map(dict).write("out.csv", **HERE)
     assert text_of("out.csv") == ["1,9.5", "2,1.234"]
 
 
+@pytest.mark.slow
 def test_regional_notation_is_not_kept_beside_values_from_another_format():
     files = [write("a.csv", "id;price\n1;9,5\n"), write("b.jsonl", '{"id": 2, "price": 1.234}')]
     Dataset.read(*files).write("out", format="csv:delimiter=semicolon", **HERE)
     assert text_of("out") == ["1;9.5", "2;1.234"]
 
 
+@pytest.mark.slow
 def test_rows_without_a_header_are_joined_as_typed_pairs():
     rows = Dataset.read(write("in.csv", "1,9.5\n"), format="csv:header=no")
     joined = rows.join(Dataset.from_items([(1, 2)]))

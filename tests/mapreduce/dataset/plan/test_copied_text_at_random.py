@@ -14,7 +14,7 @@ import pytest
 from mapreduce import Dataset
 from tests.mapreduce.dataset.csv_files import HERE, write, write_columns
 
-pytestmark = pytest.mark.usefixtures("in_empty_folder")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("in_empty_folder")]
 
 IDS = ["1", "2", "3", "4", "5", "6"]
 PLAIN = {
@@ -130,7 +130,6 @@ def comparable(rows):
 SEEDS = [n if n in (5, 16, 45) else pytest.param(n, marks=pytest.mark.long) for n in range(70)]
 
 
-@pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_csv_output_has_the_collected_values(both_paths, seed):
     dice = random.Random(seed)

@@ -83,6 +83,7 @@ def test_parquet_writer_matches_fields_by_name_when_rows_differ(other, tmp_path)
     assert found == [{name: row.get(name) for name in names} for row in rows]
 
 
+@pytest.mark.slow
 def test_times_with_and_without_a_zone_are_not_mixed_in_a_column():
     naive, aware = datetime(2024, 5, 1), datetime(2024, 5, 1, tzinfo=UTC)
     other_zone = datetime(2024, 5, 1, tzinfo=timezone(timedelta(hours=2)))
@@ -125,6 +126,7 @@ def test_dicts_of_keeps_arbitrary_field_names_in_order(count):
     assert repr(list(dicts_of(names, rows))) == repr([dict(zip(names, row)) for row in rows])
 
 
+@pytest.mark.slow
 def test_csv_rows_match_csv_dictreader(tmp_path):
     path = tmp_path / "rows.csv"
     path.write_text('a,b\n1,\n\n"x\ny","q""r"\n' + "é,2\n" * 5000, encoding="utf-8")
@@ -154,6 +156,7 @@ def test_sort_keeps_duplicate_lines(reverse, tmp_path):
     assert ordered.limit(5).collect(**INLINE) == ordered.take(5, **INLINE) == expected[:5]
 
 
+@pytest.mark.slow
 def test_sort_keeps_types_of_equal_json_values(tmp_path):
     path = tmp_path / "values.jsonl"
     path.write_text("1.0\nnull\ntrue\n0\n1\nnull\nfalse\n")
@@ -163,6 +166,7 @@ def test_sort_keeps_types_of_equal_json_values(tmp_path):
     assert repr([one for one in found if one is not None]) == "[0, False, 1.0, True, 1]"
 
 
+@pytest.mark.slow
 def test_sort_keeps_string_distinct_from_equal_subclass_instance(tmp_path):
     path = tmp_path / "lines.txt"
     path.write_text("A\na\n")
@@ -171,6 +175,7 @@ def test_sort_keeps_string_distinct_from_equal_subclass_instance(tmp_path):
     assert sorted(found) == [("Folded", "A"), ("str", "a")]
 
 
+@pytest.mark.slow
 def test_sort_accepts_pandas_na_as_a_key():
     rows = [{"key": key} for key in (2, pandas.NA, 1)]
     found = Dataset.from_items(rows).sort("key").collect(**INLINE)
@@ -196,6 +201,7 @@ def test_snapshot_of_nested_pairs_is_unaffected_by_later_mutation():
     assert snapshot(fixed) is fixed
 
 
+@pytest.mark.slow
 def test_only_single_machine_shuffle_blocks_use_fast_compression():
     columns = [], None, [str(n * n) for n in range(30_000)]
     usual = blocks.encoded_content(blocks.pickled(columns), 2, None)
@@ -206,6 +212,7 @@ def test_only_single_machine_shuffle_blocks_use_fast_compression():
     assert blocks.encoded_content(blocks.pickled(columns), 2, None) == usual
 
 
+@pytest.mark.slow
 def test_blocks_are_compressed_once_uncompressed_budget_is_spent():
     content = bytes(random.Random(1).choices(b"ab", k=200_000))
     with blocks.for_one_machine(uncompressed_bytes=500_000):

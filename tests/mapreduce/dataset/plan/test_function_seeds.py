@@ -13,6 +13,8 @@ from mapreduce import Dataset
 from mapreduce.engine.usercode.isolation.named_generators import NamedGenerators
 from mapreduce.engine.usercode.shipping import loading
 
+pytestmark = pytest.mark.slow
+
 OWN_GENERATOR = numpy.random.default_rng(1)
 COUNT = 40
 
@@ -261,7 +263,6 @@ def test_files_of_equal_size_draw_other_numbers(name, tmp_path, monkeypatch):
     assert low == again != high
 
 
-@pytest.mark.slow
 @pytest.mark.spawns
 def test_numbers_do_not_depend_on_whether_numpy_was_imported_before_the_call():
     def importing(n):

@@ -11,7 +11,7 @@ from mapreduce.data.inputs import csv_sample
 from mapreduce.errors import InputMissing, JobError
 from tests.mapreduce.dataset.csv_files import HERE, write
 
-pytestmark = pytest.mark.usefixtures("in_empty_folder")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("in_empty_folder")]
 
 TEXT = "price,note\n9.5,\n120,NA\n"
 ROWS = [{"price": 9.5, "note": ""}, {"price": 120.0, "note": "NA"}]
@@ -62,7 +62,6 @@ def test_job_of_a_dataset_infers_types_at_each_run():
     assert list(job.run(write("second.csv", "price\nfree\n"), **HERE)) == [{"price": "free"}]
 
 
-@pytest.mark.slow
 def test_job_of_a_dataset_infers_types_from_the_store(common_cluster):
     with Cluster(common_cluster.path) as cluster:
         files.write(cluster.store, "/prices.csv", io.BytesIO(TEXT.encode()))

@@ -39,7 +39,7 @@ def test_uncompressed_size_decides_whether_join_side_is_broadcast(
     assert joined.small_sides() == [small_side]
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.slow
 @pytest.mark.parametrize(("chosen", "kind"), [(None, "SpilledTable"), (True, "Table")])
 def test_automatically_broadcast_side_spills_to_disk_if_it_grows_large(chosen, kind, monkeypatch):
     monkeypatch.setattr(joins, "BROADCAST_BYTES", 1000)

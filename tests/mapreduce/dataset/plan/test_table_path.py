@@ -20,6 +20,8 @@ from mapreduce.data.formats.parquet.reading import ReadParquet
 from mapreduce.data.formats.parquet.writing import ParquetEncoder
 from mapreduce.errors import JobError
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline"}
 SALES = [
     {"town": "Rome", "day": date(2024, 5, 1), "price": 2.5},
@@ -59,7 +61,6 @@ def test_typed_partition_columns_are_processed_without_conversion_to_rows(sales,
     assert pq.read_table("out.parquet").to_pylist() == [{"day": date(2024, 5, 1), "total": 10.5}]
 
 
-@pytest.mark.slow
 def test_delta_table_is_processed_without_conversion_to_rows(without_rows):
     deltalake = pytest.importorskip("deltalake")
     deltalake.write_deltalake("lake", pa.Table.from_pylist(SALES), partition_by="town")
@@ -109,7 +110,6 @@ def test_only_columns_with_repeated_values_are_dictionary_encoded():
     assert [group.column(at).has_dictionary_page for at in (0, 1)] == [False, True]
 
 
-@pytest.mark.slow
 def test_pipeline_falls_back_to_rows_without_numpy(sales):
     program = """if True:
         import sys
@@ -129,7 +129,6 @@ def test_pipeline_falls_back_to_rows_without_numpy(sales):
 # Filtering with pyarrow expressions --------------------------------------------------------------
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     "condition",
     [
@@ -160,7 +159,6 @@ def test_filter_expression_leaves_unreferenced_fields_unchanged():
     assert kept.collect(**INLINE) == items[::2]
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("condition", "message"),
     [
@@ -209,7 +207,6 @@ def test_notes_name_the_column_that_forced_fallback_to_rows(other, reason):
 # Memory use of Arrow tables ----------------------------------------------------------------------
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("verb", ["sort", "aggregate", "join"])
 def test_no_table_outgrows_the_memory_of_its_task(verb, without_rows, monkeypatch):
     size, largest, create = 1500 if verb == "join" else 300_000, [0], ItemTable.__init__

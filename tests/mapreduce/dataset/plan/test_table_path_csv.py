@@ -16,6 +16,8 @@ from mapreduce.data.formats.delimited.row_writing import WriteRows
 from mapreduce.data.inputs import reader
 from mapreduce.errors import BadRecord, JobError
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline", "max_attempts": 1}
 ROWS = 6000
 
@@ -112,7 +114,6 @@ def test_bad_rows_after_limit_is_reached_are_not_rejected():
     assert not sales.limit(2).write("out.csv", **INLINE).rejected
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("rows", "missing"), [(ROWS, "pyarrow"), (ROWS, "numpy"), (10, "nothing")])
 def test_csv_job_avoids_pyarrow_for_small_files_or_missing_libraries(rows, missing):
     sales_csv(rows=rows)
@@ -128,7 +129,6 @@ def test_csv_job_avoids_pyarrow_for_small_files_or_missing_libraries(rows, missi
 # Error messages for CSV headers and values -------------------------------------------------------
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("name", "says"),
     [
@@ -154,7 +154,6 @@ def test_error_points_out_header_differing_only_in_case_or_spaces(name, says, ro
     assert any(says in str(note) for note in rejecting.write("out.csv", **INLINE).notes)
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(("text", "kind"), [("19,99", float), ("1.019,99", Decimal)])
 def test_error_for_regional_number_or_date_format_advises_a_function(text, kind):
     with pytest.raises(JobError, match=r"types=\{'price': lambda text: "):

@@ -60,6 +60,7 @@ def test_aggregates_of_encoded_strings_agree_with_duckdb(seed, tmp_path, monkeyp
             assert results == Counter(database.sql(query).fetchall())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("town", "stays_encoded"), [("Oslo", True), ("Oslo" * 9, False)])
 def test_only_short_string_keys_stay_dictionary_encoded(town, stays_encoded, tmp_path, monkeypatch):
     towns = pa.array([town, "Rome"] * 5000, "large_string")
@@ -77,6 +78,7 @@ def test_only_short_string_keys_stay_dictionary_encoded(town, stays_encoded, tmp
     assert max(hashed_sizes) == (2 if stays_encoded else 10_000)
 
 
+@pytest.mark.slow
 def test_invalid_utf8_in_a_key_is_reported(tmp_path):
     towns = pa.array([b"\xff", b"Rome"] * 5000).view(pa.string())
     pq.write_table(pa.table({"town": towns}), tmp_path / "a.parquet")

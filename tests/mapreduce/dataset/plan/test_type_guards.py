@@ -8,7 +8,7 @@ from mapreduce import Dataset
 from mapreduce.errors import JobError
 from tests.mapreduce.dataset.csv_files import HERE, advice, write, write_columns
 
-pytestmark = pytest.mark.usefixtures("in_empty_folder")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("in_empty_folder")]
 
 
 def visits(**options):

@@ -68,6 +68,7 @@ CHANGING = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source_name", SOURCES)
 @pytest.mark.parametrize("name", KEEPING)
 def test_later_operation_keeps_the_numbers(name, source_name):
@@ -76,6 +77,7 @@ def test_later_operation_keeps_the_numbers(name, source_name):
     assert numbers(KEEPING[name](noisy, source)) == numbers(noisy)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source_name", SOURCES)
 @pytest.mark.parametrize("name", CHANGING)
 @pytest.mark.parametrize("order", [1, -1])
@@ -91,6 +93,7 @@ def test_second_action_has_the_same_numbers_or_fails(order, name, source_name):
     assert result == expected or "earlier action" in result
 
 
+@pytest.mark.slow
 def test_refused_action_writes_nothing_and_persist_is_the_remedy():
     noisy = rows().map(with_number)
     noisy.filter(lambda row: row["x"] < 0.5).union(labels()).write("low", **INLINE)
@@ -103,6 +106,7 @@ def test_refused_action_writes_nothing_and_persist_is_the_remedy():
     assert numbers(stored.union(labels())) == numbers(stored)
 
 
+@pytest.mark.slow
 def test_persisting_a_new_part_is_refused():
     noisy = rows().map(with_number)
     numbers(noisy.union(labels()))
@@ -110,6 +114,7 @@ def test_persisting_a_new_part_is_refused():
         noisy.filter(bool).persist(**INLINE)
 
 
+@pytest.mark.slow
 def test_written_csv_is_refused_only_if_other_actions_split_it(monkeypatch):
     small = csv_rows().map(with_number)
     small.write("small", format="jsonlines", **INLINE)
@@ -122,6 +127,7 @@ def test_written_csv_is_refused_only_if_other_actions_split_it(monkeypatch):
         numbers(large)
 
 
+@pytest.mark.slow
 def test_previews_and_summaries_are_not_compared():
     noisy = rows().map(with_number)
     assert len(noisy.take(3, **INLINE)) == 3
@@ -131,12 +137,14 @@ def test_previews_and_summaries_are_not_compared():
     assert len(numbers(noisy.union(labels()))) == COUNT
 
 
+@pytest.mark.slow
 def test_other_params_ask_for_other_numbers():
     noisy = rows().map(with_number)
     numbers(noisy)
     assert len(noisy.union(noisy.select("n")).collect(params={"run": 2}, **INLINE)) == 2 * COUNT
 
 
+@pytest.mark.slow
 def test_action_may_be_repeated_on_a_changed_file():
     noisy = csv_rows().map(with_number)
     numbers(noisy.filter(bool))
@@ -144,12 +152,14 @@ def test_action_may_be_repeated_on_a_changed_file():
     assert len(numbers(noisy.filter(bool))) == COUNT + 1
 
 
+@pytest.mark.slow
 def test_only_the_recomputed_functions_must_not_draw():
     plain = rows().map(lambda row: row | {"scratch": len(uuid.uuid4().hex)})
     plain.collect(**INLINE)
     assert len(numbers(plain.map(with_number).union(labels()))) == COUNT
 
 
+@pytest.mark.slow
 def test_new_dataset_may_call_a_recomputed_function_after_it_draws():
     plain = rows().map(dict)
     plain.collect(**INLINE)
@@ -164,6 +174,7 @@ async def with_number_async(row):
     return with_number(row)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("function", [with_rare_number, with_number_async])
 def test_rare_and_async_draws_are_refused_before_another_function(function):
     noisy = rows().map(function)
@@ -172,6 +183,7 @@ def test_rare_and_async_draws_are_refused_before_another_function(function):
         numbers(noisy.filter(lambda row: row).join(labels().persist(**INLINE), on="n"))
 
 
+@pytest.mark.slow
 def test_random_sort_key_is_refused():
     shuffled = rows().sort(lambda row: random.random())
     shuffled.collect(**INLINE)
@@ -179,12 +191,14 @@ def test_random_sort_key_is_refused():
         shuffled.join(labels().persist(**INLINE), on="n").collect(**INLINE)
 
 
+@pytest.mark.slow
 def test_function_that_could_draw_is_not_blamed_for_a_later_function():
     quiet = rows().map(lambda row: with_number(row) if row["n"] < 0 else row)
     numbers(quiet)
     assert len(numbers(quiet.map(with_number).union(labels()))) == COUNT
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "drawing",
     [lambda rows: rows.map(with_number_async), lambda rows: rows.sort(lambda _: random.random())],
@@ -195,12 +209,14 @@ def test_function_that_could_draw_is_not_blamed_for_one_that_shares_its_generato
     assert sum(len(drawing(part).collect(**INLINE)) for part in quiet.split([0.5, 0.5])) == COUNT
 
 
+@pytest.mark.slow
 def test_action_may_ask_for_other_splits():
     noisy = csv_rows().map(with_number)
     numbers(noisy)
     assert len(noisy.collect(split_bytes=100, **INLINE)) == COUNT
 
 
+@pytest.mark.slow
 def test_second_part_is_refused_after_the_program_has_used_the_generator():
     generator = random.Random(1)
     noisy = rows().map(lambda row: row | {"x": generator.random()})
@@ -213,6 +229,7 @@ def test_second_part_is_refused_after_the_program_has_used_the_generator():
         numbers(noisy.filter(lambda row: row["x"] >= 0.5))
 
 
+@pytest.mark.slow
 def test_whole_dataset_is_refused_after_a_part_if_the_program_has_used_the_generator():
     generator = random.Random(1)
     noisy = rows().map(lambda row: row | {"x": generator.random()})
@@ -243,6 +260,7 @@ def test_second_part_is_refused_if_tasks_receive_a_copy_of_the_used_global_gener
         noisy.filter(bool).collect(processes=1)
 
 
+@pytest.mark.slow
 def test_program_may_reseed_its_generator_and_repeat_an_action():
     generator = random.Random(1)
     noisy = rows().map(lambda row: row | {"x": generator.random()})
@@ -251,6 +269,7 @@ def test_program_may_reseed_its_generator_and_repeat_an_action():
     assert numbers(noisy) != first
 
 
+@pytest.mark.slow
 def test_loop_may_apply_one_function_again():
     state = rows()
     for _ in range(3):
@@ -258,6 +277,7 @@ def test_loop_may_apply_one_function_again():
         assert len(numbers(state)) == COUNT
 
 
+@pytest.mark.slow
 def test_equal_sides_of_a_join_draw_other_numbers():
     left, right = (rows().map(with_number).map(lambda row: (row["n"], row["x"])) for _ in range(2))
     assert all(x != y for _, (x, y) in left.join(right).collect(**INLINE))

@@ -11,6 +11,8 @@ from mapreduce import Dataset
 from mapreduce.data.formats.arrow import row_tables
 from mapreduce.dataset.running import iteration
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline"}
 
 
@@ -26,7 +28,6 @@ def test_iterating_over_a_dataset_yields_its_items(monkeypatch):
     assert list(persisted.iter_batches(1)) == [[("a", 1)], [2]]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("batch_format", ["list", "arrow", "numpy", "pandas"])
 def test_iter_batches_fills_batches_across_task_boundaries(batch_format):
     batches = Dataset.range(23, per_task=7).iter_batches(5, format=batch_format, **INLINE)
@@ -36,7 +37,6 @@ def test_iter_batches_fills_batches_across_task_boundaries(batch_format):
     assert not list(Dataset.range(0).iter_batches(5, format=batch_format, **INLINE))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("batch_format", ["list", "numpy"])
 @pytest.mark.parametrize("seed", [None, 0])
 def test_each_item_is_in_exactly_one_shard(batch_format, seed, monkeypatch):
@@ -61,7 +61,6 @@ def test_closing_iter_batches_early_leaves_no_thread():
     assert not [thread for thread in threading.enumerate() if thread.name.startswith("batches")]
 
 
-@pytest.mark.slow
 def test_vector_column_becomes_numpy_matrix_of_same_dtype(tmp_path):
     def embed(batch):
         vectors = numpy.outer(batch["value"], [1, 0.1]).astype("float32")
@@ -98,7 +97,6 @@ def test_batch_function_may_mutate_its_data_frame():
     assert dataset.collect(**INLINE) == [{"value": 0}, {"value": 2}, {"value": 4}]
 
 
-@pytest.mark.slow
 def test_split_parts_are_disjoint_regardless_of_task_size():
     items = [number // 2 for number in range(2000)]
     train = Dataset.from_items(items, per_task=333).split([0.8, 0.2])[0].collect(**INLINE)
@@ -108,7 +106,6 @@ def test_split_parts_are_disjoint_regardless_of_task_size():
     assert 40 < test.split([0.8, 0.2])[1].count(**INLINE) < 130
 
 
-@pytest.mark.slow
 def test_shuffle_order_depends_only_on_the_seed():
     def shuffled(seed, per_task, reducers):
         numbers = Dataset.range(300, per_task=per_task)

@@ -160,6 +160,7 @@ def test_join_side_whose_unmatched_rows_are_kept_is_not_filtered(how, large, sma
     assert is_filtered(large.join(small, how, on="k")) == (how in ("inner", "right", "semi"))
 
 
+@pytest.mark.slow
 def test_key_filter_is_omitted_where_it_would_not_save_work(large, small):
     Path("rows.jsonl").write_text('{"k": 1}\n')
     assert not is_filtered(large.join(Dataset.read("rows.jsonl").filter("k > 0"), on="k"))
@@ -169,6 +170,7 @@ def test_key_filter_is_omitted_where_it_would_not_save_work(large, small):
     assert not is_filtered(large.join(small, on="k", broadcast=False))
 
 
+@pytest.mark.slow
 def test_key_filter_is_omitted_if_small_side_may_vary_or_reject_rows(large, small, forced):
     for side in (
         small.map(dict),
@@ -187,6 +189,7 @@ def test_input_that_can_change_undetected_is_not_read_twice(path):
     assert not filtered_joins.can_read_twice(Input(path), ())
 
 
+@pytest.mark.slow
 def test_key_filter_does_not_rerun_function_before_a_shuffle(large, small):
     def counted(table):
         context().count("rows", len(table))
@@ -207,12 +210,14 @@ def write_between_the_reads(monkeypatch, name):
     monkeypatch.setattr(key_filters.UniteBitmaps, "apply", write_and_unite)
 
 
+@pytest.mark.slow
 def test_file_changed_between_key_scan_and_join_fails_the_job(large, small, monkeypatch):
     write_between_the_reads(monkeypatch, "0")
     with pytest.raises(InputChanged):
         keys(large.join(small, on="k"))
 
 
+@pytest.mark.slow
 def test_file_added_between_key_scan_and_join_is_ignored(large, small, monkeypatch):
     write_between_the_reads(monkeypatch, "1")
     assert keys(small.join(large, "left", on="k")) == [2, 3]
@@ -231,6 +236,7 @@ def test_filtered_join_with_reuse_sees_new_keys_of_small_side(large, small):
     assert keys(joined, reuse=True) == [4, 5, 6]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_matches", [False, True])
 def test_filtered_join_reports_mismatched_key_types(has_matches, small):
     large = stored("large", k=list(map(str, range(500))))
@@ -242,6 +248,7 @@ def test_filtered_join_reports_mismatched_key_types(has_matches, small):
         keys(joined)
 
 
+@pytest.mark.slow
 def test_filtered_join_checks_the_columns_of_its_small_side(large, small):
     joined = large.join(Dataset.read("small", columns=["k", "town"]).filter("k > 1"), on="k")
     assert is_filtered(joined)
@@ -263,6 +270,7 @@ def test_key_filter_does_not_change_random_numbers(large, monkeypatch):
     assert data.collect(**INLINE) == filtered
 
 
+@pytest.mark.slow
 def test_take_builds_key_filter_from_all_keys(large, small):
     stored("small", "1", k=[0], w=[1])
     rows = large.join(small, on="k").take(3, task_per_file=True, **INLINE)

@@ -73,7 +73,7 @@ CALLS = {
 }
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.slow
 @pytest.mark.parametrize("call", CALLS)
 def test_per_task_limits_task_size_without_changing_the_output(call):
     data = lines(range(10))
@@ -93,7 +93,7 @@ ORIGINS = {
 }
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.slow
 @pytest.mark.parametrize("origin", ORIGINS)
 def test_per_task_leaves_at_most_one_short_task_per_upstream_task(origin):
     data = ORIGINS[origin]()
@@ -102,6 +102,7 @@ def test_per_task_leaves_at_most_one_short_task_per_upstream_task(origin):
     assert set(task_sizes(result)[2:]) == {3}
 
 
+@pytest.mark.slow
 def test_batches_after_per_task_operation_span_its_tasks():
     sizes = lines(range(20)).map(int, per_task=2).map_batches(lambda batch: [len(batch)], size=15)
     assert sizes.collect(**INLINE) == [15, 5]
@@ -115,11 +116,13 @@ def test_take_matches_full_run_when_per_task_output_has_several_splits():
     assert sizes.take(30, **INLINE) == list(result)[:30]
 
 
+@pytest.mark.slow
 def test_take_calls_the_function_only_for_the_first_items():
     data = lines(range(100)).map(lambda line: 6 // (3 - int(line)), per_task=5)
     assert data.take(3, **INLINE) == [2, 3, 6]
 
 
+@pytest.mark.slow
 def test_per_task_tasks_with_equal_items_draw_different_random_numbers():
     lines("xxxx", "a")
     drawn = lines("xxxx").map(lambda _: random.random(), per_task=2)
@@ -146,6 +149,7 @@ def test_explain_shows_per_task_as_a_separate_step(capsys):
     )
 
 
+@pytest.mark.slow
 def test_items_rejected_in_per_task_operation_are_counted_and_saved():
     digits = lines("1a2b").filter(lambda one: one < "a" or context().reject(one, "bad"), per_task=2)
     result = digits.write("out", format="pickle", rejects=True, **INLINE)
@@ -156,6 +160,7 @@ def test_items_rejected_in_per_task_operation_are_counted_and_saved():
 # Column types with `per_task` --------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rows", [0, 4])
 def test_per_task_keeps_column_types_even_without_rows(rows):
     table = pa.table({"n": pa.array(range(rows), "int8"), "x": pa.nulls(rows, pa.float32())})
@@ -256,6 +261,7 @@ def test_interrupted_per_task_job_reruns_only_unfinished_tasks(monkeypatch, had_
 # `per_task` with the "files" format --------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_per_task_refuses_input_file_paths_but_accepts_their_contents():
     lines("x")
     files = Dataset.read("in", format="files")
@@ -266,6 +272,7 @@ def test_per_task_refuses_input_file_paths_but_accepts_their_contents():
     assert sizes.collect(**INLINE) == [("m", 2)]
 
 
+@pytest.mark.slow
 def test_output_file_paths_are_read_by_the_task_that_created_them():
     def convert(name):
         (path := context().scratch / "same").write_text(counted(name))
@@ -298,6 +305,7 @@ def test_errors_caused_by_per_task_mention_the_option(wrong):
     assert re.search(r"\bper_task", str(raised.value))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("tasks", "items"), [(1, "60"), (6, "about 60")])
 def test_too_many_tasks_error_suggests_a_per_task_value_that_works(monkeypatch, tasks, items):
     for module in portion_limit, attempt_output:

@@ -13,12 +13,13 @@ from mapreduce import Dataset
 from mapreduce.data.formats.arrow import group_frames, row_tables
 from mapreduce.errors import JobError
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline", "max_attempts": 1}
 RAIN = pandas.DataFrame({"town": list("abcabca"), "day": [7, 3, 5, 1, 4, 2, 6], "mm": range(7)})
 SOURCES = pytest.mark.parametrize("source", [Dataset.from_arrow, Dataset.from_pandas])
 
 
-@pytest.mark.max_cases(quick=1)
 @SOURCES
 @pytest.mark.parametrize(
     ("batch_format", "running"),
@@ -37,7 +38,6 @@ def test_running_totals_per_group_match_pandas(source, batch_format, running):
     assert totals.sort("day").collect(**INLINE) == expected.to_dict("records")
 
 
-@pytest.mark.slow
 def test_group_larger_than_memory_bytes_is_passed_whole():
     frame = pandas.DataFrame({"n": numpy.arange(200_000)[::-1]}).eval("k = n % 50 * (n % 3 == 0)")
     ends = Dataset.from_arrow(frame).map_groups(
@@ -80,7 +80,6 @@ def with_missing_values(seed):
     return pyarrow.table({"k": n // 3, **gaps})
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("seed", range(3))
 def test_groups_with_missing_values_convert_to_pandas_as_if_alone(seed):
     def function(k, frame):
@@ -102,7 +101,6 @@ def test_missing_values_do_not_prevent_batched_conversion_of_frames():
     assert others == [first] * 19
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("offset", ["", "+02:00"])
 @pytest.mark.parametrize("reducers", [1, 4])
 def test_group_with_only_missing_times_keeps_datetime_dtype(offset, reducers, tmp_path):

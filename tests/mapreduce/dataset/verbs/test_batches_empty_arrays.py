@@ -5,6 +5,8 @@ import pytest
 
 from mapreduce import Dataset
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("per_task", [1, 3])
 @pytest.mark.parametrize("axis", [0, 1, 2])

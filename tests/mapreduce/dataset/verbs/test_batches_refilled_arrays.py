@@ -8,6 +8,8 @@ import pytest
 
 from mapreduce import Dataset, Job, Mapper
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline", "max_attempts": 1}
 ROWS = [{"n": number} for number in range(9)]
 WRAPPERS = {
@@ -33,14 +35,12 @@ def refilled(wrapper="dict", batch_format="numpy"):
     return Dataset.range(9, per_task=9).map_batches(refill, size=3, format=batch_format)
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("wrapper", WRAPPERS)
 @pytest.mark.parametrize("batch_format", ["numpy", "list"])
 def test_reused_array_is_copied_from_each_kind_of_returned_table(wrapper, batch_format):
     assert list(refilled(wrapper, batch_format).write("out.parquet", **INLINE)) == ROWS
 
 
-@pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize(
     "verb",
     [
@@ -63,7 +63,6 @@ def test_reused_array_is_copied_before_each_operation(verb):
     assert list(verb(refilled()).write("out.parquet", **INLINE)) == ROWS
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     "rows_of",
     [
@@ -80,7 +79,6 @@ def test_reused_array_is_copied_before_each_output(rows_of):
     assert [{"n": int(row["n"])} for row in rows_of(refilled())] == ROWS
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("wrapper", WRAPPERS)
 def test_array_reused_by_map_groups_function_is_copied(wrapper):
     array, wrap = numpy.zeros(3, "int64"), WRAPPERS[wrapper]

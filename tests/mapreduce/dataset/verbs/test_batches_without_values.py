@@ -12,6 +12,8 @@ import pytest
 from mapreduce import Dataset, Job, Mapper, Reducer
 from mapreduce.errors import JobError, JobFailed
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline"}
 NAMES = {2: "two"}
 
@@ -56,7 +58,6 @@ WAYS = {
 }
 
 
-@pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize("way", WAYS)
 def test_batch_of_missing_values_takes_the_type_of_other_batches(way, tmp_path):
     dataset = WAYS[way]()

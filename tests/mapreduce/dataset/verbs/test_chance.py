@@ -12,6 +12,8 @@ from mapreduce import Dataset
 from mapreduce.dataset.base.draws import Draws
 from tests.integration import releases
 
+pytestmark = pytest.mark.slow
+
 SEEDED = """
 import dataclasses, datetime, decimal, types
 import numpy
@@ -41,7 +43,6 @@ for dataset in (
 """
 
 
-@pytest.mark.slow
 def test_seeds_give_the_results_of_release_0_6(tmp_path, tmp_path_factory):
     (tmp_path / "seeded.py").write_text(SEEDED)
     earlier = releases.earlier(releases.V0_6, tmp_path_factory)
@@ -65,7 +66,6 @@ def cyclic(number):
     return nodes[0]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "make",
     [
@@ -92,7 +92,6 @@ def test_random_draw_for_data_frame_ignores_memory_layout():
     assert draw(at_once) == draw(pandas.DataFrame({"a": [1]}).assign(b=2))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("reducers", ["auto", 1, 3])
 def test_shuffle_separates_equal_items_from_different_tasks(reducers):
     copies = Dataset.range(600, per_task=300).map(lambda n: n % 300)
@@ -102,7 +101,6 @@ def test_shuffle_separates_equal_items_from_different_tasks(reducers):
     assert 120 < len(set(items[:300]) & set(items[300:])) < 180
 
 
-@pytest.mark.slow
 def test_second_pass_of_shuffle_runs_after_a_reused_first_pass(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     shuffled = Dataset.range(100, per_task=50).shuffle(reducers=3)

@@ -9,6 +9,8 @@ import pytest
 from mapreduce import Dataset
 from mapreduce.errors import JobError
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline"}
 
 
@@ -17,7 +19,6 @@ def read(tmp_path, text, types, **options):
     return Dataset.read(tmp_path / "in.csv", types=types, **options)
 
 
-@pytest.mark.slow
 def test_typed_csv_values_match_pyarrow(tmp_path):
     text = (
         "id,price,paid,day,at,note\n"
@@ -38,7 +39,6 @@ def test_types_accepts_parser_functions_and_column_indexes(tmp_path):
     assert rows.collect(**INLINE) == [[Decimal("0.10"), 1.5, "007"]]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "text"), [(int, "1.5"), (bool, "maybe"), (Decimal, "none")])
 def test_conversion_error_names_the_field_value_and_file(tmp_path, kind, text):
     rows = read(tmp_path, f"id,n\na,1\nb,{text}\n", {"n": kind})
@@ -92,7 +92,6 @@ def test_row_that_fails_conversion_is_rejected_with_original_values(tmp_path):
     assert [one["item"] for one in rejected(tmp_path / "out.jsonl")] == [{"a": "1", "b": "x"}]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("format", [None, "jsonlines"])
 @pytest.mark.parametrize("split_bytes", [16, None])
 def test_each_line_that_is_not_valid_json_is_rejected_once(format, split_bytes, tmp_path):
@@ -108,7 +107,6 @@ def test_each_line_that_is_not_valid_json_is_rejected_once(format, split_bytes, 
     assert found == ['{"n": 2', '"\\xff"', bad[2].decode(), {}]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("how", "broadcast", "count"),
     [("left", None, 2), ("left", False, 2), ("right", None, 2), ("outer", None, 3)],

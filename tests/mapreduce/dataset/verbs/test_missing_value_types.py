@@ -13,6 +13,8 @@ import pytest
 from mapreduce import Dataset
 from mapreduce.errors import JobFailed
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline"}
 TOKYO = timezone(timedelta(hours=9))
 TYPES = {"zoned": datetime, "naive": datetime, "price": Decimal}
@@ -130,7 +132,6 @@ def results(rows):
     return repr(filled.sort("id").select(FORMS).collect(**INLINE))
 
 
-@pytest.mark.max_cases(quick=12)
 @pytest.mark.parametrize("operation", OPERATIONS)
 @pytest.mark.parametrize("source", SOURCES)
 def test_coalesce_gives_the_same_results_as_in_an_arrow_table(source, operation, tmp_path):
@@ -244,7 +245,6 @@ FUNCTIONS = {
 }
 
 
-@pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize("function", FUNCTIONS)
 @pytest.mark.parametrize("source", ["declared CSV", "pandas"])
 def test_decimals_from_a_function_do_not_round_a_default(source, function, tmp_path):

@@ -30,6 +30,7 @@ def fields(dataset):
     return [list(row.items()) for row in dataset.collect(**INLINE)]
 
 
+@pytest.mark.slow
 def test_fields_are_selected_dropped_and_renamed():
     rows = dataset_of(ROWS[:1])
     assert fields(rows.select("age", "id")) == fields(rows.select(["age", "id"]))
@@ -42,6 +43,7 @@ def test_fields_are_selected_dropped_and_renamed():
     ]
 
 
+@pytest.mark.slow
 def test_a_renamed_column_keeps_its_type(tmp_path):
     table = pyarrow.table({"a": pyarrow.array([1], "int8"), "b": pyarrow.array([1], "int32")})
     pyarrow.parquet.write_table(table, tmp_path / "in.parquet")
@@ -82,7 +84,7 @@ def random_rows(seed, count, **choices):
     return [{name: chance.choice(own) for name, own in choices.items()} for _ in range(count)]
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("how", "broadcast"),
     [
@@ -110,6 +112,7 @@ def test_joined_rows_match_duckdb(how, broadcast):
     assert len(expected) > 1
 
 
+@pytest.mark.slow
 def test_unmatched_left_join_rows_have_none_for_every_right_field():
     others = Dataset.from_items([{"id": 7, "x": 1}, {"id": 8, "y": 2}], per_task=1)
     assert dataset_of(ROWS[:1]).join(others, "left", on="id").collect(**INLINE) == [
@@ -125,6 +128,7 @@ def test_distinct_of_a_job_that_was_stored_with_the_combiner_add():
     assert sorted(map(repr, distinct.collect(**INLINE))) == ["'b'", "{'a': 1}"]
 
 
+@pytest.mark.slow
 def test_distinct_keeps_the_first_of_equal_dicts():
     rows = random_rows(3, 60, a=[1, 1.0, None, "1"], b=[[1], (1,), {"c": [1]}, {1}])
     rows = [dict(reversed(row.items())) if at % 2 else row for at, row in enumerate(rows)]
@@ -133,6 +137,7 @@ def test_distinct_keeps_the_first_of_equal_dicts():
     assert sorted(map(repr, found)) == sorted(map(repr, expected))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reverse", [[False, True], [True, False], [True, True]])
 def test_sort_applies_a_separate_direction_to_each_field(reverse):
     rows = random_rows(4, 80, shop=["a", "ab", "b", None], sold=[1, 2.5, 10, None], n=range(999))
@@ -146,6 +151,7 @@ def test_sort_applies_a_separate_direction_to_each_field(reverse):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("numbers", [range(9), [1e9 + n / 7 for n in range(99)]])
 def test_std_count_distinct_and_quantiles_are_exact_per_group(numbers):
     rows = random_rows(5, 150, key="abc", x=[*numbers, None])

@@ -19,6 +19,8 @@ from mapreduce import Dataset
 from mapreduce.dataset.base.draws import Draws
 from mapreduce.errors import JobError
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline"}
 FRACTIONS = [0.6, 0.3, 0.1]
 VISITS = [{"user": f"user {n % 100}", "page": n} for n in range(300)]
@@ -195,7 +197,6 @@ def test_only_numbers_that_are_drawn_before_a_split_fail_the_job(name):
         assert (DRAWS_BEFORE | NO_DRAWS_BEFORE)[name]().count(**INLINE)
 
 
-@pytest.mark.slow
 def test_appending_a_split_keeps_earlier_steps_reusable(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     calls = tmp_path / "calls"

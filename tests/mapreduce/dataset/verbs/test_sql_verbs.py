@@ -19,6 +19,8 @@ from mapreduce.data.sql import evaluation, parsing
 from mapreduce.engine.plan import plan_version
 from mapreduce.errors import JobError, JobFailed
 
+pytestmark = pytest.mark.slow
+
 HERE = {"runner": "inline"}
 PRICES = pyarrow.array([Decimal("19.99"), Decimal("20.00"), None], pyarrow.decimal128(9, 2))
 
@@ -44,7 +46,6 @@ def computed(dataset, text, **values):
 # Types of SQL operands and results ---------------------------------------------------------------
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
@@ -65,7 +66,6 @@ def test_sql_result_has_the_expected_python_type(text, expected):
         assert repr(computed(source, text, rate=Decimal("0.5"), most=19.99)) == repr([expected])
 
 
-@pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize(
     ("text", "message"),
     [
@@ -110,7 +110,6 @@ def test_a_missing_time_keeps_its_type_through_a_join():
     assert computed(joined, "hour(seen)") == [5, None]
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("text", "would_round"),
     [
@@ -143,7 +142,6 @@ def test_a_default_for_a_missing_field_can_be_added_to_a_date():
         assert computed(bills, due) == [date(2023, 5, 31), None]
 
 
-@pytest.mark.slow
 def test_timestamp_difference_keeps_same_days_and_hours_as_in_duckdb():
     ends = [None, datetime(2024, 2, 15, 3, 0, 0, 7), datetime(2023, 12, 29, 23), datetime(1, 1, 1)]
     trips = table(a=[datetime(2024, 1, 1)] * 4, b=ends)
@@ -249,7 +247,6 @@ def test_missing_field_is_null_in_sql(capsys):
     assert "warning" not in capsys.readouterr().err
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("pipeline", "message"),
     [
@@ -267,7 +264,6 @@ def test_field_missing_from_every_input_schema_fails_before_commit(pipeline, mes
     assert not list(Path().glob("out.jsonl/*"))
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("pipeline", "nearest"),
     [
@@ -285,7 +281,6 @@ def test_field_missing_from_every_row_fails_before_commit(pipeline, nearest):
     assert not list(Path().glob("out.jsonl/*"))
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("text", "later", "expected"),
     [
@@ -304,7 +299,6 @@ def test_remedy_for_an_optional_field_works_with_and_without_the_field(text, lat
     assert computed(today.union(rows(later)).map(add_field), name) == expected
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     "views",
     [
@@ -374,7 +368,6 @@ def survey(answer=2):
     return Dataset.from_items(items, per_task=len(items))
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("term", "answer", "total"),
     [
@@ -405,7 +398,6 @@ def test_null_does_not_borrow_a_type_from_other_rows_if_result_would_change():
     assert computed(rows({"a": "x"}, {"b": 1}), "a < b") == [None, None]
 
 
-@pytest.mark.slow
 def test_many_combinations_of_null_fields_warn_about_slowness(capsys):
     assert computed(survey(), "coalesce(a, b, c, d, e, f, g)") == [None] + [2] * 127
     assert capsys.readouterr().err.count("with read(types=...), or use a function") == 1
@@ -414,7 +406,6 @@ def test_many_combinations_of_null_fields_warn_about_slowness(capsys):
 # Size limits of SQL expressions ------------------------------------------------------------------
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("count", [365, pytest.param(990, marks=pytest.mark.long)])
 def test_sql_can_sum_hundreds_of_columns(count):
     days = {f'day "{number}", [\\': [number] for number in range(count)}
@@ -422,7 +413,6 @@ def test_sql_can_sum_hundreds_of_columns(count):
     assert computed(table(**days), text) == [sum(range(count))]
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("term", "count", "message"),
     [
@@ -448,7 +438,6 @@ def test_sql_operations_stay_columnar_and_skip_unused_columns(monkeypatch):
     assert cheap.sum("net", **HERE) == Decimal("39.98")
 
 
-@pytest.mark.slow
 def test_changed_sql_parameter_or_duckdb_version_prevents_reuse(monkeypatch):
     numbers = table(n=[1, 2, 3])
 

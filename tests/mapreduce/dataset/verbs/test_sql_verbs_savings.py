@@ -13,6 +13,8 @@ from mapreduce.data.sql.parsing import parse
 from mapreduce.engine.plan import plan_version
 from mapreduce.errors import JobError
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline", "max_attempts": 1}
 NOTES = [random.Random(number).randbytes(500).hex() for number in range(100)]
 
@@ -23,7 +25,6 @@ def notes(tmp_path):
     return Dataset.read(tmp_path / "notes.parquet")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("version", [1, plan_version.LATEST])
 def test_column_is_not_shuffled_after_its_last_use(version, notes, tmp_path):
     for data in notes.filter("note <> ''"), notes.with_columns({"id": "id + len(note) - 1000"}):
@@ -66,7 +67,6 @@ def test_sql_parameters_apply_to_each_new_batch():
         assert computed("a + $b", {"b": b}, a=[a]) == [a + b]
 
 
-@pytest.mark.slow
 def test_query_is_correct_after_its_cached_view_is_evicted():
     for number in [*range(database.MAX_KEPT + 3)] * 2:
         column = [{f"field {number}": number}]
@@ -96,7 +96,6 @@ EXPRESSIONS = [
 ]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("as_table", [True, False])
 @pytest.mark.parametrize("needs_retry", [[], ["date '2024-01-01' + coalesce(none, 30)"]])
 def test_shared_query_gives_each_expression_its_own_result(as_table, needs_retry):

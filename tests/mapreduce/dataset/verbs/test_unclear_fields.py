@@ -15,7 +15,7 @@ from mapreduce.data.inputs import csv_sample
 from mapreduce.errors import JobError
 from tests.mapreduce.dataset.csv_files import HERE, advice, write, write_columns
 
-pytestmark = pytest.mark.usefixtures("in_empty_folder")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("in_empty_folder")]
 
 MAY_13 = date(2024, 5, 13)
 EVENING = datetime(2024, 5, 13, 20, 30)
@@ -49,7 +49,6 @@ READ = [
 ]
 
 
-@pytest.mark.max_cases(quick=8)
 @pytest.mark.parametrize(("delimiter", "texts", "expected"), READ)
 def test_field_is_read_in_the_one_notation_that_fits(both_paths, delimiter, texts, expected):
     save(texts, delimiter)
@@ -200,7 +199,6 @@ UNCLEAR = [
 ]
 
 
-@pytest.mark.max_cases(quick=6)
 @pytest.mark.parametrize(("delimiter", "texts", "largest"), UNCLEAR)
 @pytest.mark.parametrize("nulls", [None, ["N/A", "NA"]])
 def test_unclear_field_is_text_and_each_remedy_orders_it(
@@ -257,7 +255,6 @@ ORDERINGS = {
 }
 
 
-@pytest.mark.max_cases(quick=6)
 @pytest.mark.parametrize("ordering", ORDERINGS.values(), ids=ORDERINGS)
 @pytest.mark.parametrize("prices", [["$9", "$120"], ["9", "-", "120"]])
 def test_every_ordering_of_an_unclear_field_fails(both_paths, ordering, prices):
@@ -286,7 +283,6 @@ USES = {
 }
 
 
-@pytest.mark.max_cases(quick=4)
 @pytest.mark.parametrize("use", USES.values(), ids=USES)
 def test_unclear_field_can_be_converted_grouped_and_left_alone(both_paths, use):
     days = ["01/02/2024", "03/04/2023"]

@@ -90,6 +90,7 @@ def test_job_at_the_step_limit_can_be_planned_and_its_steps_hashed_and_printed()
     assert len(repr(steps[-1])) < 300
 
 
+@pytest.mark.slow
 def test_steps_read_their_own_files_in_their_own_formats(tmp_path):
     (tmp_path / "book").write_text("to be to\n")
     (tmp_path / "more.jsonl").write_text('["be", 5]\n')
@@ -98,6 +99,7 @@ def test_steps_read_their_own_files_in_their_own_formats(tmp_path):
     assert run([words, Step(reducer="sum", inputs=[words, more])]) == [("be", 11), ("to", 2)]
 
 
+@pytest.mark.slow
 def test_job_input_keeps_its_mapper_unless_a_step_overrides_the_mapper():
     first = Step(mapper=tagging("first"))
     inputs = [first, JOB_INPUTS, Input(JOB_INPUTS, mapper=tagging("other"))]
@@ -105,6 +107,7 @@ def test_job_input_keeps_its_mapper_unless_a_step_overrides_the_mapper():
     assert run([first, Step(inputs=inputs)], given) == [(0, "own(0)")] * 2 + [(0, "other(0)")]
 
 
+@pytest.mark.slow
 def test_an_executable_gets_keys_from_steps_but_not_from_files(tmp_path):
     (tmp_path / "book").write_text("to\n")
     words = Step(mapper=Words)
@@ -139,6 +142,7 @@ job = Job("join", steps=steps, inputs=[Input("replaced", mapper=Unused)])
 """
 
 
+@pytest.mark.slow
 def test_command_line_inputs_replace_job_inputs_but_not_step_inputs(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("join.py").write_text(SOURCE)

@@ -17,6 +17,8 @@ from mapreduce.engine.scheduling.resources import Resources
 from mapreduce.engine.scheduling.scheduler import Scheduler
 from tests.support.ring_store import on_sites
 
+pytestmark = pytest.mark.slow
+
 OUTPUT_EXTENTS = 6400
 """The size of the output: 100 GiB."""
 HOSTS = [f"n{number}" for number in range(10)]

@@ -83,6 +83,7 @@ def test_subclasses_of_str_are_converted():
     assert stored("params", {numpy.str_("town"): 1}) == {"town": "1"}
 
 
+@pytest.mark.slow
 def test_task_processes_receive_converted_options():
     step = Step(mapper=once, reducer="sum", reducers=1.0, concurrency=2.0, descending="no")
     job = Job(numpy.str_("job"), steps=[step], memory_bytes=256e6)
@@ -90,6 +91,7 @@ def test_task_processes_receive_converted_options():
     assert list(job.run(Items(["b", "a", "b"]), reuse=0, processes=1)) == [("a", 1), ("b", 2)]
 
 
+@pytest.mark.slow
 def test_dataset_accepts_whole_floats(tmp_path):
     counts = Dataset.from_items(["b", "a", "b"]).flat_map(once, concurrency=2.0, cpus=1.0)
     counts = counts.count_by(reducers=2.0).sort(reducers=2.0)
@@ -97,6 +99,7 @@ def test_dataset_accepts_whole_floats(tmp_path):
     assert len(counts.write(tmp_path / "out", files=2.0, merged="no", runner="inline").parts) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("two", [2.0, numpy.int64(2)])
 def test_counts_outside_the_specification_accept_whole_numbers_of_any_type(two):
     assert repr(Items(["a", "b", "c"], per_task=two)) == "<Items: 3, 2 per task>"
@@ -110,6 +113,7 @@ def test_counts_outside_the_specification_accept_whole_numbers_of_any_type(two):
     assert list(sums.top(two).iter_batches(size=two, runner="inline")) == [[13, 9]]
 
 
+@pytest.mark.slow
 def test_params_with_other_keys_than_strings_work_only_inline():
     job = Job("job", mapper=lambda key: [(key, context().params[key])], params={1: "one"})
     assert list(job.run(Items([1]), runner="inline")) == [(1, "one")]
@@ -117,6 +121,7 @@ def test_params_with_other_keys_than_strings_work_only_inline():
         job.run(Items([1]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [str, Path])
 def test_single_path_names_one_file_or_module(kind, tmp_path):
     path = tmp_path / "towns.py"

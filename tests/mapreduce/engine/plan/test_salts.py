@@ -77,6 +77,7 @@ def hosts(count, nodes_each=1, zones=1):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("count", "share"), [(4, 1.0), (8, 0.8), (30, 0.1)])
 def test_map_task_stores_one_copy_on_its_host_and_one_on_the_reducers(count, share):
     sites = hosts(count)
@@ -85,6 +86,7 @@ def test_map_task_stores_one_copy_on_its_host_and_one_on_the_reducers(count, sha
     assert statistics.mean("n1.0" in pair for _, pair in chosen) >= share
 
 
+@pytest.mark.slow
 def test_map_task_keeps_the_planned_holders_unless_its_node_is_a_home():
     sites = hosts(8)
     chosen = holders_for_task(on_sites(sites), sites, ["n1.0"], is_home=False)
@@ -92,6 +94,7 @@ def test_map_task_keeps_the_planned_holders_unless_its_node_is_a_home():
     assert statistics.mean("n1.0" in pair for _, pair in chosen) < 0.4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("sites", "domain"), [(hosts(2, 3), "host"), (hosts(6, 2, 2), "zone")])
 def test_copies_of_a_piece_are_on_different_hosts_and_zones(sites, domain):
     domain_of = {site.node: getattr(site, domain) for site in sites}
@@ -99,12 +102,14 @@ def test_copies_of_a_piece_are_on_different_hosts_and_zones(sites, domain):
         assert domain_of[pair[0]] != domain_of[pair[1]]
 
 
+@pytest.mark.slow
 def test_node_that_the_master_has_not_described_attracts_no_pieces():
     sites = hosts(1, 4)
     chosen = holders_for_task(on_sites(sites), sites[:3], [], is_home=False)
     assert all(first == pair[0] for first, pair in chosen)
 
 
+@pytest.mark.slow
 def test_map_task_stores_no_piece_on_a_node_that_is_down():
     sites = hosts(8)
     chosen = holders_for_task(on_sites(sites), sites, ["n1.0"], down=["n2.0", "n3.0"])

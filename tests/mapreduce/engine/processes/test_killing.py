@@ -13,6 +13,8 @@ from tests.mapreduce.bench import Bench, alive
 from tests.mapreduce.engine.processes.escaping_tasks import IGNORE, forks_from_daemon_to_daemon
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 linux = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc and subreapers")
 
 
@@ -47,7 +49,6 @@ def becomes_a_daemon(bench: Bench) -> str:
     return DAEMON.format(then=then) + "time.sleep(600)"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "escape",
     [
@@ -70,7 +71,6 @@ def test_killed_attempt_leaves_no_process(bench: Bench, escape) -> None:
 
 
 @linux
-@pytest.mark.slow
 def test_daemon_that_keeps_forking_is_killed_with_its_attempt(bench: Bench) -> None:
     """Check the daemon's file lock, because a process scan can miss a forking daemon.
 

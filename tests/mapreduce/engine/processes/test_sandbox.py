@@ -443,6 +443,7 @@ FORGED_MESSAGES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "lie",
     [

@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from mapreduce.engine.processes import scratch
 from tests.mapreduce.bench import Bench
 from tests.support.hosts import on_another_host
@@ -27,6 +29,7 @@ def make_old(folder: Path) -> None:
     os.utime(folder, (0, 0))
 
 
+@pytest.mark.slow
 def test_scratch_cleanup_spares_locked_and_recent_folders(tmp_path: Path) -> None:
     used, lock = scratch.create(str(tmp_path))
     abandoned, new = left_by_a_killed_process(tmp_path), left_by_a_killed_process(tmp_path)
@@ -51,6 +54,7 @@ def test_scratch_cleanup_spares_folders_of_other_and_unknown_hosts(tmp_path: Pat
     assert set(tmp_path.iterdir()) == {Path(used), of_old_release}
 
 
+@pytest.mark.slow
 def test_executor_deletes_abandoned_scratch_folders(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     abandoned = left_by_a_killed_process(tmp_path)

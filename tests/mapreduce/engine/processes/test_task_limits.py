@@ -10,10 +10,11 @@ from mapreduce.features.checks import check_spec
 from tests.mapreduce.bench import Bench
 from tests.mapreduce.specs import job_spec
 
+pytestmark = pytest.mark.slow
+
 MIB = 1 << 20
 
 
-@pytest.mark.slow
 def test_an_attempt_is_ended_at_its_time_limit(bench: Bench) -> None:
     bench.run("pass")
     outcome = bench.run("print('so far')\nwhile True: pass", time_limit_s=1.0)
@@ -47,7 +48,6 @@ def test_full_disk_error_names_machine_folder_and_free_space(bench: Bench) -> No
     assert "bytes are free in" in outcome.error
 
 
-@pytest.mark.slow
 def test_unusable_temp_folder_fails_the_attempt_but_slot_stays_usable(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:

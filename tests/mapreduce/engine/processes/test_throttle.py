@@ -9,6 +9,7 @@ from mapreduce.engine.processes.throttle import MAX_STOP_S, PERIOD_S, POLL_S, Th
 SHARES = st.floats(0.05, 1.0)
 
 
+@pytest.mark.slow
 @settings(max_examples=20)
 @given(SHARES, st.sampled_from([1, 2, 8]), st.lists(st.floats(0, 1), min_size=50, max_size=50))
 def test_throttled_tasks_do_not_exceed_their_cpu_share(
@@ -28,6 +29,7 @@ def test_throttled_tasks_do_not_exceed_their_cpu_share(
         assert not throttle.evaded
 
 
+@pytest.mark.slow
 @settings(max_examples=20)
 @given(SHARES)
 def test_cpu_bound_task_receives_its_full_share(share: float) -> None:

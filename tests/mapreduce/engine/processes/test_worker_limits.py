@@ -23,7 +23,10 @@ from tests.mapreduce.sandboxes import box, needs_bwrap
 from tests.plugins.leaks import child_processes
 from tests.support.waiting import DEADLINE_S, wait_until
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="measured in /proc")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(sys.platform != "linux", reason="measured in /proc"),
+]
 
 LIMITS = {"memory_mb": 160, "disk_mb": 20, "open_files": 64, "processes": 4}
 OWNER_NOTICE = "its owner set this limit"
@@ -166,7 +169,6 @@ def test_disk_usage_includes_a_block_for_each_empty_file(tmp_path: Path) -> None
     assert process_tree.disk_bytes(str(tmp_path), []) == 100 * 4096
 
 
-@pytest.mark.slow
 def test_too_deep_or_unreadable_folder_has_infinite_size_and_can_be_deleted(
     tmp_path: Path,
 ) -> None:
@@ -229,7 +231,6 @@ def test_error_of_crashed_task_mentions_the_worker_memory_limit(limited: Bench) 
 # CPU time ----------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
 def test_tasks_above_their_cpu_share_are_paused_and_resumed(tmp_path: Path) -> None:
     # Use the minimum share, because on a busy machine these low-priority tasks might never exceed a
     # larger share.

@@ -57,6 +57,7 @@ def test_parquet_parts_without_a_common_type_are_not_committed(values, tmp_path)
     assert not list(tmp_path.iterdir())
 
 
+@pytest.mark.slow
 def test_full_disk_during_part_rewrite_leaves_no_output(tmp_path, monkeypatch):
     create, rewritten = FolderOutput.create, []
 
@@ -72,6 +73,7 @@ def test_full_disk_during_part_rewrite_leaves_no_output(tmp_path, monkeypatch):
     assert not list(tmp_path.iterdir())
 
 
+@pytest.mark.slow
 def test_each_named_output_has_a_schema_of_its_own(tmp_path):
     class Both(Reducer):
         def reduce(self, key, values):
@@ -157,6 +159,7 @@ class Same(Mapper):
         yield key, value
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("mapper", "option"), [(None, ""), (Same, ":types=input")])
 def test_pairs_keep_the_types_of_the_input_by_position(mapper, option, readings, tmp_path):
     written = f"parquet:columns=a,b,c{option}"
@@ -165,6 +168,7 @@ def test_pairs_keep_the_types_of_the_input_by_position(mapper, option, readings,
     assert one_table(tmp_path / "out") == READINGS.rename_columns(["a", "b", "c"])
 
 
+@pytest.mark.slow
 def test_float32_in_first_input_file_does_not_round_values_of_later_files(tmp_path):
     pq.write_table(pa.table({"x": pa.array([0.5], "float32")}), tmp_path / "a.parquet")
     pq.write_table(pa.table({"x": [0.1]}), tmp_path / "b.parquet")

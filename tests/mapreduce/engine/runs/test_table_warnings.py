@@ -68,6 +68,7 @@ def test_append_warns_if_header_or_delimiter_conflicts_with_the_table(
     assert warning in said if warning else not said
 
 
+@pytest.mark.slow
 def test_append_warns_about_a_table_file_that_no_job_wrote(tmp_path, capsys):
     rows, how = (
         Dataset.from_items([{"a": 1}]),

@@ -175,6 +175,7 @@ def _events_at(s, now, begun, seconds, told) -> Iterator[Event]:
 
 
 class TestShortTasks:
+    @pytest.mark.slow
     @pytest.mark.parametrize("told", PROGRESS_REPORTERS.values(), ids=PROGRESS_REPORTERS)
     @settings(max_examples=25)
     @given(
@@ -184,6 +185,7 @@ class TestShortTasks:
         """Tasks take up to six seconds: the five-second backup delay, plus a second to report."""
         assert attempts_per_task(seconds, workers, told) == Counter(range(len(seconds)))
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("told", PROGRESS_REPORTERS.values(), ids=PROGRESS_REPORTERS)
     def test_only_the_long_task_among_short_tasks_gets_a_backup(self, told):
         assert attempts_per_task([1.0, 1.0, 1.0, 60.0], 2, told) == Counter(
@@ -290,6 +292,7 @@ class TestBackupPlacementAndWinner:
         s.handle(AttemptSucceeded(map_attempt(1), "w1"), 1.0)
         assert s.handle(Tick(), 100.0) == []
 
+    @pytest.mark.slow
     def test_backup_prefers_a_data_local_worker(self):
         s = with_workers("w1", "w2", "w3", "w4", policy=EARLY_BACKUP_POLICY)
         s.handle(JobStarted("job", (("n1", "n4"), ("n1", "n4")), ()), 0.0)

@@ -30,6 +30,7 @@ def test_restarted_worker_runs_the_backup_of_an_endless_task(hands_back, restart
     assert (cluster.runs[-1].worker, cluster.runs[-1].backup) == (worker, True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("small_s", [10, 400])
 def test_slot_reservation_moves_away_from_a_worker_with_endless_tasks(small_s):
     def duration_s(run):

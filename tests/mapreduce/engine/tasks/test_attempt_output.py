@@ -16,6 +16,7 @@ class WriteBoth(Mapper):
         yield key, value
 
 
+@pytest.mark.slow
 def test_each_named_part_has_a_header_when_the_main_output_is_merged(tmp_path):
     csv = "csv:header=k,v"
     job = Job("both", mapper=WriteBoth, output_format=csv, outputs={"side": csv}, merged=True)

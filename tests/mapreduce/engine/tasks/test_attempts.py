@@ -164,6 +164,7 @@ def test_task_specs_and_results_round_trip_through_msgpack_and_json() -> None:
             assert codec.decode(codec.encode(value), type=type(value)) == value
 
 
+@pytest.mark.slow
 def test_sampling_reads_little_more_than_its_samples(monkeypatch: pytest.MonkeyPatch) -> None:
     bench = Bench(b"x", reducers=2)
     files.write(bench.store, "/in", io.BytesIO((b"word " * 19 + b"last\n") * 320_000))

@@ -17,12 +17,14 @@ class Names(Mapper):
         yield user, self.context.broadcast().get(user)
 
 
+@pytest.mark.slow
 def test_each_task_sees_all_broadcast_values_in_order() -> None:
     join = Step(inputs=Items([2, 3, 1]), mapper=Names, broadcast=[USERS])
     result = Job("join", steps=[USERS, join]).run(runner="inline")
     assert list(result) == [(2, ("bo",)), (3, None), (1, ("ann", "al"))]
 
 
+@pytest.mark.slow
 def test_broadcast_is_loaded_once_per_process_and_visible_to_reducers() -> None:
     class Identity(Reducer):
         def reduce(self, key: int, values: Iterator[Any]) -> Iterator[Pair]:

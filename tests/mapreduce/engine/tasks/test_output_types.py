@@ -6,6 +6,8 @@ import pytest
 
 from mapreduce import Job, Mapper, Reducer
 
+pytestmark = pytest.mark.slow
+
 FLOAT, VECTOR = pyarrow.float32(), pyarrow.list_(pyarrow.float32(), 2)
 ROW = pyarrow.struct({"score": FLOAT, "rank": pyarrow.int8()})
 
@@ -42,7 +44,6 @@ def written(tmp_path, kind, value_of, reducer, output_format="parquet"):
     return pyarrow.concat_tables(map(pyarrow.parquet.read_table, parts))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("reducer", "key", "value"),
     [
@@ -62,7 +63,6 @@ def test_float32_is_preserved_unless_the_reducer_computes_new_values(tmp_path, r
     assert table.schema.types == pyarrow.schema({"key": key, "value": value}).types
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("reducer", [Reducer, Unchanged])
 def test_vectors_keep_their_type_and_values(tmp_path, reducer):
     table = written(tmp_path, VECTOR, lambda number: [number, 0.1], reducer)

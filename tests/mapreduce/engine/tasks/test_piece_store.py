@@ -131,6 +131,7 @@ def lost_maps(store: Store, pieces: list[Piece], tmp_path: Path) -> set[int]:
     return caught.value._map_indexes
 
 
+@pytest.mark.slow
 def test_all_missing_and_damaged_pieces_are_found_in_few_calls(tmp_path: Path) -> None:
     store = CountingStore()
     pieces = [piece for index in range(300) for piece in mapped(store, index, [("a", 1)], 1)]

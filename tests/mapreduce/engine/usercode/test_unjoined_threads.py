@@ -69,12 +69,14 @@ def run(start, work):
     return Job("starts", mapper=Starts, reducers=0).run("range:1", runner="inline")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("start", [in_thread, in_timer, in_pool])
 def test_task_waits_for_a_thread_that_counts(start, has_ended):
     result = run(start, lambda context: (has_ended.wait(), context.count("late")))
     assert result.counters["late"] == 1
 
 
+@pytest.mark.slow
 def test_pair_that_a_thread_emits_after_its_task_fails_the_task(has_ended):
     with pytest.raises(JobError, match=r"emitted a pair after.*join the thread"):
         run(in_thread, lambda context: (has_ended.wait(), context.emit("late", 1)))
@@ -85,6 +87,7 @@ def test_thread_that_stays_busy_fails_its_task(released):
         run(in_thread, lambda context: released.wait())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["timer", "pool"])
 def test_timer_or_pool_that_stays_in_a_librarys_function_fails_its_task(kind, released):
     def start(_):
@@ -109,6 +112,7 @@ def test_contexts_resources_stay_open_for_a_busy_thread(has_ended, tmp_path):
     assert (tmp_path / "log").read_text() == "done"
 
 
+@pytest.mark.slow
 def test_queued_calls_never_lose_the_contexts_resources_unnoticed(released, tmp_path):
     def setup(context):
         pool = context.ending.enter_context(ThreadPoolExecutor(1))
@@ -135,6 +139,7 @@ def test_task_waits_for_the_calls_of_a_process_pool(tmp_path):
     assert (tmp_path / "done").is_dir()
 
 
+@pytest.mark.slow
 def test_daemons_idle_pools_and_the_programs_other_threads_are_left_alone(released):
     def start(work):
         threading.Thread(target=work, daemon=True).start()
@@ -146,6 +151,7 @@ def test_daemons_idle_pools_and_the_programs_other_threads_are_left_alone(releas
         assert len(run(start, lambda context: released.wait())) == 1
 
 
+@pytest.mark.slow
 def test_task_does_not_wait_for_a_cancelled_call_in_asyncios_pool(released):
     async def give_up(work):
         has_started = threading.Event()

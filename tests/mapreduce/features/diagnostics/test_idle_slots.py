@@ -86,6 +86,7 @@ def test_idle_slots_are_reported_once_after_twenty_seconds():
     assert job.notes_after(100) == said
 
 
+@pytest.mark.slow
 def test_idle_slots_at_the_end_of_a_stage_are_reported_only_if_long_lasting():
     job = SimulatedJob(Dataset.range(1000).map(str))
     assert not job.notes_after(30)

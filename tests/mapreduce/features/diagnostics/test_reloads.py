@@ -44,6 +44,7 @@ def shared():
     return cached("model")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("function", "name"),
     [

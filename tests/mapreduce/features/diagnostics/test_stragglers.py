@@ -107,6 +107,7 @@ def test_straggler_detection_skips_stages_with_reused_tasks():
     assert text.startswith("the key")
 
 
+@pytest.mark.slow
 def test_normal_variation_in_task_times_gives_no_straggler_note():
     chance = random.Random(1)
     for _ in range(500):

@@ -55,6 +55,7 @@ def test_expired_installation_and_its_locks_are_deleted_on_next_cache_use():
     assert (cache_folder() / "recent.used").stat().st_mtime > time.time() - 1000
 
 
+@pytest.mark.slow
 def test_only_the_most_recently_used_installations_are_kept():
     for number in range(KEPT + 2):
         installed(f"{number:02}", 100 - number)
@@ -68,6 +69,7 @@ def test_worker_deletes_expired_installations_at_startup(tmp_path):
         wait_until(lambda: not any(cache_folder().iterdir()), "an empty cache")
 
 
+@pytest.mark.slow
 def test_installation_in_use_is_not_deleted_regardless_of_age():
     def trims(key, value):
         make_old(name, 2 * KEPT_S)

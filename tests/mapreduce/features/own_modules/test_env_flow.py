@@ -6,6 +6,8 @@ import pytest
 
 from mapreduce.features.own_modules import env_flow
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def derived(notebook):

@@ -58,6 +58,7 @@ def pickled(notebook, monkeypatch):
     return run
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     "cell",
     [
@@ -78,6 +79,7 @@ def test_change_is_refused(pickled, cell):
         pickled(cell)
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     "cell",
     [
@@ -110,6 +112,7 @@ def test_each_method_that_receives_the_result_is_searched_only_a_few_times(pickl
         pickled(f"{base}{steps}Step0().prepare(m.options())")
 
 
+@pytest.mark.slow
 def test_inline_run_is_refused_each_time_and_the_program_keeps_its_change(notebook):
     notebook.write(notebook.home / "m.py", f"{MODULE}def limit(_): return options().limit")
     notebook.cell("import m; m.configure()")
@@ -137,6 +140,7 @@ def test_module_that_cannot_reach_the_function_is_not_searched(pickled, notebook
     assert sys.modules["m"].CALLS == [""]
 
 
+@pytest.mark.slow
 def test_later_actions_do_not_repeat_the_check(pickled):
     for _ in range(3):
         pickled("m.options().limit = 1")

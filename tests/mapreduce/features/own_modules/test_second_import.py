@@ -62,6 +62,7 @@ def test_inline_task_calls_a_mock_patched_into_its_module(run, name, autospec):
     charge.assert_called_once()
 
 
+@pytest.mark.slow
 def test_modules_are_imported_again_once_the_mock_is_gone(run):
     sys.modules["bank"].FEE = 2
     with mock.patch.dict("bank.WAYS", card=mock.Mock(return_value="mock")):
@@ -77,6 +78,7 @@ def test_task_exception_uses_the_calling_programs_classes(run):
     assert raised.traceback[-1].name == "decline"
 
 
+@pytest.mark.slow
 def test_exception_cause_and_group_members_use_the_calling_programs_classes(run):
     with pytest.raises(ExceptionGroup) as raised:
         run("bank.decline_all(n)")

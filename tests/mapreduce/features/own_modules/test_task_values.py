@@ -116,7 +116,7 @@ MORE_CHANGES = [
 ]
 
 
-@pytest.mark.max_cases(quick=3)
+@pytest.mark.slow
 @pytest.mark.parametrize(("cell", "expression"), [*(one[:2] for one in CHANGES), *MORE_CHANGES])
 def test_task_computes_what_the_program_computes(in_task, notebook, cell, expression):
     expression = expression.replace("cfg.SERVICE", "cfg.SERVICE['tries']")
@@ -151,6 +151,7 @@ def test_methods_of_items_and_a_wrapped_function_see_the_values(in_task, noteboo
     assert Dataset.range(1).map(sys.modules["cfg"].limit).collect(**LOCAL) == [5]
 
 
+@pytest.mark.slow
 def test_values_from_env_are_left_alone_but_not_their_neighbours(in_task):
     cell = "shop.SERVICE['tries'] = shop.Limits.size = 2"
     expression = "shop.SERVICE, shop.Limits.host, shop.Limits.size, shop.INDIRECT, front.URL"
@@ -165,6 +166,7 @@ def test_objects_of_libraries_are_not_replaced_by_copies(in_task):
     assert in_task("shop.choice([1, 2])", expression) == (True, True)
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("cell", "expression", "name"),
     [
@@ -206,6 +208,7 @@ def in_task_of(notebook, source, change, **options):
     return values.collect(runner="inline", modules=["m.py"], **options)[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "source",
     [
@@ -292,6 +295,7 @@ SET_BY_BOTH = {
 }
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("store", ["C.ALL['a'].append(s)", "C.last = s"])
 def test_object_that_only_the_program_has_registered_is_named(notebook, store):
     source = f"""import collections
@@ -303,6 +307,7 @@ def f(): return [c.lock for c in C.ALL['a']], C.last and C.last.lock"""
         in_task_of(notebook, source, "m.C()")
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("case", SET_BY_BOTH)
 def test_variable_that_both_the_program_and_tasks_set(notebook, case):
     source, change, expected = SET_BY_BOTH[case]
@@ -318,7 +323,7 @@ REACHED_WITHOUT_ITS_NAME = {
 }
 
 
-@pytest.mark.max_cases(quick=4)
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("table", ["{0: 1}", "[1]", "collections.Counter([0])", "numpy.ones(1)"])
 @pytest.mark.parametrize("way", REACHED_WITHOUT_ITS_NAME)
 def test_function_that_holds_a_variables_object_sees_its_changes(notebook, way, table):
@@ -326,6 +331,7 @@ def test_function_that_holds_a_variables_object_sees_its_changes(notebook, way, 
     assert in_task_of(notebook, source, "m.RATES[0] = 9") == 9
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("config", "part"),
     [("{'rates': [1]}", "CONFIG['rates']"), ("types.SimpleNamespace(rates=[1])", "CONFIG.rates")],
@@ -335,6 +341,7 @@ def test_default_argument_may_be_a_part_of_a_variable(notebook, config, part):
     assert in_task_of(notebook, source, f"m.{part}[0] = 9") == [9]
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("call", ["g(1)", "C().g(1)"])
 def test_implementations_of_a_generic_function_see_the_values(notebook, call):
     source = f"""import functools
@@ -349,6 +356,7 @@ def f(): return {call}"""
     assert in_task_of(notebook, source, "m.LIMIT = 2") == 2
 
 
+@pytest.mark.slow
 def test_decorator_may_cache_clients_in_a_variable(notebook):
     source = """LOCKS = {}
 def cached(table): return lambda make: lambda: table.setdefault("a", make())
@@ -362,6 +370,7 @@ def test_default_argument_keeps_its_object_if_the_variable_is_rebound(notebook):
     assert in_task_of(notebook, source, "m.RATES = [9]") == ([1], [9])
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("module", ["importlib.import_module(NAME)", "__import__(NAME)"])
 def test_module_that_is_imported_by_a_computed_name(notebook, module):
     notebook.write(notebook.home / "plugin.py", "LIMIT = 1")
@@ -385,12 +394,14 @@ def f(key="a"):
 """
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("change", ["m.load(2)", "m.f(); m.RATES['eur'] = 2"])
 def test_changed_table_behind_a_ready_flag_is_named(notebook, change):
     with pytest.raises((JobError, JobFailed), match=r"m\.RATES has other contents in the program"):
         in_task_of(notebook, BEHIND_A_FLAG, change)
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("table", ["{}", "__import__('collections').defaultdict(list)"])
 def test_table_that_the_program_has_only_used_is_filled_anew(notebook, table):
     source = BEHIND_A_FLAG.replace("False, {}", f"False, {table}")
@@ -432,6 +443,7 @@ LIVE = {"M_HOST": "live"}
 EXPECTED = ("live", 5, 2, [1], {"host": "live", "limit": 5})
 
 
+@pytest.mark.slow
 def test_cell_may_assign_parts_of_objects_that_are_computed_from_env(notebook):
     assert in_task_of(notebook, FROM_ENV.replace("(_)", "()"), ASSIGNING, env=LIVE) == EXPECTED
 
@@ -551,6 +563,7 @@ def f(): return IS_LIVE, LIMIT, SIZE"""
     assert in_task_of(notebook, source, "m.LIMIT = 5; m.configure(7)", env=LIVE) == (True, 5, 7)
 
 
+@pytest.mark.slow
 def test_env_applies_if_the_program_sets_it_only_after_the_import(notebook, monkeypatch):
     source = "KEY = os.getenv('M_TOKEN')\nHEADER = f'Bearer {KEY}'\ndef f(): return KEY, HEADER"
     monkeypatch.setenv("M_TOKEN", "")
@@ -558,6 +571,7 @@ def test_env_applies_if_the_program_sets_it_only_after_the_import(notebook, monk
     assert in_task_of(notebook, source, change, env=["M_TOKEN"]) == ("sesame", "Bearer sesame")
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     "statement",
     [
@@ -671,12 +685,13 @@ AS_IN_THE_PROGRAM = {
 }
 
 
-@pytest.mark.max_cases(quick=3)
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("case", AS_IN_THE_PROGRAM)
 def test_task_sees_the_same_objects_as_the_program(notebook, case):
     assert in_task_of(notebook, *AS_IN_THE_PROGRAM[case]) == sys.modules["m"].f()
 
 
+@pytest.mark.slow
 def test_changed_value_that_cannot_be_unpickled_is_named(notebook):
     source = """class Wrapper:
     def __init__(s, inner): s.inner = inner
@@ -705,7 +720,7 @@ def f(_):
         assert numbers.collect(reuse=True, **LOCAL) == [number + 10] * 2
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.slow
 @pytest.mark.parametrize("ports", [None, "1,2"])
 def test_list_from_env_is_the_tasks_own_if_an_append_has_not_run(notebook, monkeypatch, ports):
     source = """print("importing")
@@ -727,6 +742,7 @@ def test_script_may_assign_parts_of_objects_that_are_computed_from_env(tmp_path)
     assert output == f"{EXPECTED}\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("opener", [open, sqlite3.connect])
 def test_other_file_in_a_variable_is_named(notebook, tmp_path, monkeypatch, opener):
     first, second = str(tmp_path / "a"), str(tmp_path / "b")
@@ -744,6 +760,7 @@ def test_other_file_in_a_variable_is_named(notebook, tmp_path, monkeypatch, open
             in_task_of(notebook, source, f"m.FILE = m.types.opened({second!r})")
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not Path("/proc/self/fd").exists(), reason="needs /proc")
 def test_values_are_in_no_named_file_during_the_run(notebook, tmp_path, monkeypatch):
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))

@@ -32,7 +32,7 @@ def action(notebook, capsys, monkeypatch):
     return run
 
 
-@pytest.mark.max_cases(quick=2)
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("cell", "value", "name"),
     CHANGES,
@@ -44,7 +44,7 @@ def test_changed_module_variable_is_named_in_one_warning(action, cell, value, na
     assert "secret" not in said
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cell", "value"),
     [
@@ -76,6 +76,7 @@ def test_inline_tasks_share_the_programs_modules_by_default(action):
     assert action("cfg.LIMIT = 2", "ask()", {"runner": "inline"}) == ""
 
 
+@pytest.mark.slow
 def test_module_variable_derived_from_the_env_option_causes_no_warning(action):
     assert action("", "cfg.URL", {**IMPORTING, "env": {"CFG_REGION": "europe"}}) == ""
 
@@ -104,7 +105,7 @@ def test_every_action_warns_once_about_a_changed_module_variable(action, noteboo
     assert capsys.readouterr().err.count("the program's value of cfg.LIMIT") == 1
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.slow
 @pytest.mark.parametrize("value", ["ask()", "late()"])
 def test_reuse_neither_hides_a_warning_nor_repeats_a_stale_warning(
     action, monkeypatch, tmp_path, value
@@ -116,6 +117,7 @@ def test_reuse_neither_hides_a_warning_nor_repeats_a_stale_warning(
     assert [warning in one for one in said] == [False, True, True, False]
 
 
+@pytest.mark.slow
 def test_module_variable_checksum_does_not_depend_on_secrets_in_env(action, notebook):
     def compared(token):
         notebook.cell(f"cfg.TOKEN = 'Bearer {token}'; mapper = lambda key, value: cfg.TOKEN")

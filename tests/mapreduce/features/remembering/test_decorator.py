@@ -122,6 +122,7 @@ def test_functions_of_two_modules_do_not_share_answers(monkeypatch):
     assert load("mood", "mood.py", "moods")() == "mood.py"
 
 
+@pytest.mark.slow
 def test_async_function_receives_the_arguments_that_name_its_answer():
     @remembered("answers")
     async def ask(request):
@@ -163,6 +164,7 @@ def test_answer_is_saved_although_the_call_is_cancelled_meanwhile():
     assert asyncio.run(main()) == (True, 1)
 
 
+@pytest.mark.slow
 def test_calls_in_flight_are_saved_if_another_call_fails_the_task(tmp_path):
     @remembered("answers")
     async def ask(own, other, is_refused):
@@ -196,6 +198,7 @@ def test_dataset_pays_only_for_new_items_and_prints_its_counts(runner, function,
     assert "remembered: calls made 2, answers found 4" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_mapper_and_reducer_share_answers_and_sampling_is_counted():
     service = Service("answers")
     ask = service.ask
@@ -211,6 +214,7 @@ def test_mapper_and_reducer_share_answers_and_sampling_is_counted():
     assert result.counters["remembered_calls_made"] == len(service.paid()) == len(TEXTS)
 
 
+@pytest.mark.slow
 def test_full_disk_neither_rejects_the_item_nor_repeats_the_call(monkeypatch):
     def write(*arguments):
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
@@ -224,6 +228,7 @@ def test_full_disk_neither_rejects_the_item_nor_repeats_the_call(monkeypatch):
         assert service.paid() == ["a"]
 
 
+@pytest.mark.slow
 def test_storage_error_rejects_no_item_although_the_caller_replaces_it():
     Path("answers").touch()
     ask = Service("answers").ask
@@ -264,6 +269,7 @@ def test_result_that_is_not_plain_fails_the_job_after_one_call():
     assert Path("bill").read_text() == "a"
 
 
+@pytest.mark.slow
 def test_path_in_a_tasks_scratch_folder_is_refused():
     ask = Service("answers").ask
     paths = Dataset.from_items(["a"]).map(lambda name: ask(context().scratch / name))

@@ -7,7 +7,7 @@ import pytest
 
 from mapreduce import Dataset
 
-pytestmark = pytest.mark.usefixtures("job_folder")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("job_folder")]
 REUSING = {"runner": "inline", "reuse": True}
 
 

@@ -9,6 +9,8 @@ from tests.mapreduce.features.reuse.changing import CHANGES, ChangingJob
 from tests.mapreduce.features.reuse.here import LocalPlace
 from tests.mapreduce.features.reuse.rows import Failed
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def place(tmp_path, monkeypatch):
@@ -16,7 +18,6 @@ def place(tmp_path, monkeypatch):
     return LocalPlace("--runner", "inline")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", CHANGES)
 def test_results_are_not_filed_under_the_version_from_before_a_change(place, tmp_path, name):
     job = ChangingJob(tmp_path, place, name)
@@ -26,7 +27,6 @@ def test_results_are_not_filed_under_the_version_from_before_a_change(place, tmp
     assert job.run("--reuse").tasks == [0, 0]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", CHANGES)
 def test_failed_run_keeps_no_results_from_before_a_change(place, tmp_path, monkeypatch, name):
     monkeypatch.setattr(reuser, "WORTH_KEEPING_S", 0)
@@ -36,7 +36,6 @@ def test_failed_run_keeps_no_results_from_before_a_change(place, tmp_path, monke
     assert job.rates(job.run("--reuse")) == ["new", "new"]
 
 
-@pytest.mark.slow
 def test_temporary_file_in_a_declared_folder_is_no_change(place, tmp_path):
     job = ChangingJob(tmp_path, place, "declared folder")
     source = job.source.read_text()

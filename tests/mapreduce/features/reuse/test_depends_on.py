@@ -8,6 +8,8 @@ from mapreduce import Dataset, Job
 from mapreduce.errors import JobError
 from mapreduce.runners.local import inline
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def files(tmp_path, monkeypatch):
@@ -24,7 +26,6 @@ def reasons(depends_on):
     return " ".join(note.text for note in result.notes if note.topic == "reuse")
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("given", "changed"),
     [
@@ -43,7 +44,6 @@ def test_changed_file_in_depends_on_reruns_the_tasks(given, changed):
     assert "of depends_on" in reasons(given)
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("old", "new", "name"),
     [

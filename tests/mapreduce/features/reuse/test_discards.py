@@ -15,6 +15,8 @@ from mapreduce.features.reuse.local.cache import LocalCache
 from tests.mapreduce.features.reuse.here import LocalPlace
 from tests.mapreduce.features.reuse.rows import RunResult
 
+pytestmark = pytest.mark.slow
+
 JOB = """
 import mapreduce, pathlib
 class MyMapper(mapreduce.Mapper):

@@ -13,7 +13,9 @@ from tests.mapreduce.features.reuse.here import LocalPlace
 from tests.mapreduce.features.reuse.rows import ALL, CLASSES, FILES, Failed, Project, hidden_path
 from tests.support.waiting import wait_until
 
-RUNNERS = [("--runner", "inline"), pytest.param(("--processes", "1"), marks=pytest.mark.slow)]
+pytestmark = pytest.mark.slow
+
+RUNNERS = [("--runner", "inline"), ("--processes", "1")]
 LAST_LINE = "of finished work is kept for a day: to continue, run the job again with --reuse"
 
 
@@ -56,7 +58,6 @@ def test_a_long_run_that_fails_keeps_its_maps_for_a_day(project: Project, cache:
     assert project.run().tasks == [1, 2, 1, 1]
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("all_work_is_much")
 def test_fixing_a_typo_in_the_last_reducer_reruns_only_that_reducer(project: Project) -> None:
     project.edit("sorted(words)", "sortde(words)")
@@ -81,7 +82,6 @@ def test_work_on_a_file_that_was_rewritten_during_the_run_is_not_kept(project: P
     assert project.run().tasks == [2, 2, 1, 1]
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("all_work_is_much")
 @pytest.mark.parametrize("flags", [(), ("--reuse",)])
 def test_work_is_not_kept_if_a_side_file_was_edited_during_the_run(
@@ -119,7 +119,6 @@ main()
 
 
 @pytest.mark.max_cases(slow=1)
-@pytest.mark.slow
 @pytest.mark.parametrize(("ending", "flags"), [(signal.SIGINT, ()), (signal.SIGKILL, ("--reuse",))])
 def test_after_ctrl_c_or_a_crash_only_unfinished_tasks_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ending: int, flags: tuple[str, ...]

@@ -14,6 +14,8 @@ from mapreduce.features.reuse.reads import Total
 from tests.mapreduce.features.reuse.here import LocalPlace
 from tests.mapreduce.features.reuse.rows import RunResult
 
+pytestmark = pytest.mark.slow
+
 JOB = """
 import mapreduce, os, pathlib
 def opened(name): return pathlib.Path(name + ".txt").read_text()
@@ -47,7 +49,6 @@ def keys(ran: RunResult) -> list[str]:
     return [line.split("\t")[0] for line in ran.files["part-00000"].decode().splitlines()]
 
 
-@pytest.mark.slow
 def test_changed_file_reruns_only_the_tasks_that_opened_it() -> None:
     code = "def mapped(context, line): return opened(line)"
     run(code)
@@ -68,7 +69,6 @@ def test_changing_a_file_that_the_reducer_reads_reruns_no_maps() -> None:
     assert run(code).tasks == [0, 1]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("shared", [0, recording.MAX_FILES_CARRIED_OVER])
 def test_changed_file_reruns_all_tasks_that_share_a_per_process_result(
     monkeypatch: pytest.MonkeyPatch, shared: int
@@ -96,7 +96,6 @@ def test_creating_a_file_that_tasks_failed_to_open_reruns_them() -> None:
     assert keys(run(code)) == ["new"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("root", ["cwd().parent", "home()"])
 def test_reuse_tracks_a_path_joined_from_several_strings(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, root: str
@@ -131,7 +130,6 @@ def test_reuse_resolves_relative_paths_against_the_current_folder(
         assert keys(ran) == [name]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("exists", [False, True])
 def test_opening_logs_temporary_files_or_the_own_input_does_not_prevent_reuse(exists: bool) -> None:
     code = """
@@ -195,7 +193,6 @@ def test_reuse_tracks_only_environment_variables_that_the_code_names(
     assert "the variable SHOP_FEE is new" in ran.notes
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "read", ["'{0.ru'.__add__('n}').format(context)", "pickle.loads(pickle.dumps(context)).run"]
 )

@@ -226,6 +226,7 @@ def test_a_task_that_skipped_records_is_reused_only_where_that_is_allowed(tmp_pa
         project.run()
 
 
+@pytest.mark.slow
 def test_editing_a_method_of_intermediate_objects_reruns_the_later_step(tmp_path: Path) -> None:
     project = Project(tmp_path, LocalPlace("--runner", "inline"), CLASSES)
     project.edit("total(counts)\n\nclass", "Count(total(counts))\n\nclass")
@@ -237,6 +238,7 @@ def test_editing_a_method_of_intermediate_objects_reruns_the_later_step(tmp_path
     assert project.run().tasks == [0, 2, 1, 1]
 
 
+@pytest.mark.slow
 def test_reuse_despite_changes_keeps_later_steps_that_share_edited_code(
     tmp_path: Path,
 ) -> None:
@@ -305,7 +307,7 @@ def test_job_that_reads_its_name_is_not_reused_under_another_name(runs: Runs) ->
         assert {value for _, value in result} == {name}
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.slow
 @pytest.mark.parametrize("read", ["parquet", "auto"])
 def test_reuse_matches_a_fresh_run_when_a_new_file_changes_parquet_types(
     runs: Runs, read: str
@@ -346,6 +348,7 @@ def test_range_and_list_inputs_are_reused_only_if_unchanged(runs: Runs) -> None:
         assert not any(runs.run(second, **options).tasks)
 
 
+@pytest.mark.slow
 def test_pipe_input_is_reused_only_if_its_content_is_unchanged(runs: Runs, tmp_path: Path) -> None:
     os.mkfifo(pipe := tmp_path / "pipe")
 

@@ -28,6 +28,8 @@ from tests.mapreduce.bench import alive
 from tests.support.running import running
 from tests.support.waiting import DEADLINE_S, wait_until
 
+pytestmark = pytest.mark.slow
+
 WORDS = Dataset.read("/in")
 
 
@@ -137,7 +139,6 @@ ACTIONS = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ACTIONS)
 def test_small_result_is_returned_inline_unless_another_job_reads_it(cluster, name):
     action, expected, is_inline = ACTIONS[name]
@@ -145,7 +146,6 @@ def test_small_result_is_returned_inline_unless_another_job_reads_it(cluster, na
     assert {job.record()["has_inline_output"] for job in cluster.jobs(f"{name}-*")} == {is_inline}
 
 
-@pytest.mark.slow
 def test_action_with_inline_output_reuses_cached_task_results(cluster):
     for _ in range(2):
         assert WORDS.map(str.upper).collect(cluster=cluster, name="again", reuse=True) == ["WORD"]
@@ -153,7 +153,6 @@ def test_action_with_inline_output_reuses_cached_task_results(cluster):
     assert (record["has_inline_output"], record["told"][0]["map"]["reused"]) == (True, 1)
 
 
-@pytest.mark.slow
 def test_small_result_survives_a_restart_of_the_client_and_all_servers(tmp_path):
     config = write_config(tmp_path, nodes=1, workers=1)
     with running(config), Cluster(config.path) as cluster:
@@ -163,7 +162,6 @@ def test_small_result_survives_a_restart_of_the_client_and_all_servers(tmp_path)
         assert files.paths_under(cluster.store, "/tmp") == []
 
 
-@pytest.mark.slow
 def test_run_is_marked_silent_only_if_its_tasks_printed_nothing(ini, cluster):
     assert WORDS.map(print).collect(cluster=ini, name="talks") == [None]
     assert WORDS.collect(cluster=ini, name="quiet") == ["word"]
@@ -171,7 +169,6 @@ def test_run_is_marked_silent_only_if_its_tasks_printed_nothing(ini, cluster):
     assert (talks.record()["is_silent"], quiet.record()["is_silent"]) == (False, True)
 
 
-@pytest.mark.slow
 def test_only_an_action_without_an_output_is_attached_to_its_program(ini, cluster):
     WORDS.collect(cluster=ini, name="kind-collected")
     WORDS.write("/out/kinds", cluster=ini, name="kind-written")
@@ -188,7 +185,6 @@ def run_as_file(file, source, **names):
     return names
 
 
-@pytest.mark.slow
 def test_job_list_shows_the_line_that_started_each_job(ini, cluster):
     source = """
 words.count(cluster=ini, name="site-count")
@@ -205,7 +201,6 @@ cluster.submit(words.to_job("site-submit")).wait()
     }
 
 
-@pytest.mark.slow
 def test_moving_an_action_to_another_line_changes_neither_reuse_nor_seeds(ini, cluster):
     sample = Dataset.range(100).sample(0.5, seed=1)
     source = "items = sample.collect(cluster=ini, name='moved', reuse=True)"
@@ -236,7 +231,6 @@ def test_edited_key_file_takes_effect_at_the_next_action(ini):
         WORDS.collect(runner="cluster")
 
 
-@pytest.mark.slow
 def test_idle_connections_are_closed(ini, monkeypatch):
     monkeypatch.setattr(connections, "KEPT_S", 0)
     hub = connections.kept(ini).store._hub
@@ -295,7 +289,6 @@ def test_dynamo_config_variable_is_used_without_a_local_cluster_ini(ini, tmp_pat
         Cluster()
 
 
-@pytest.mark.slow
 def test_local_cluster_ini_overrides_dynamo_config_with_one_warning(
     ini, tmp_path, monkeypatch, capsys
 ):
@@ -324,7 +317,6 @@ def test_job_lists_hide_only_successful_unnamed_actions(ini, cluster):
     assert action in names("--name", "pipeline-*")
 
 
-@pytest.mark.slow
 def test_a_counter_beyond_64_bits_leaves_the_list_of_jobs_readable(cluster):
     big = Dataset.range(3, per_task=1).map(lambda _: mapreduce.context().count("big", 2**63))
     result = big.write("/out/big", format="pickle", cluster=cluster)

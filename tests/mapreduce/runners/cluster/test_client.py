@@ -433,7 +433,6 @@ class FailsLast(Mapper):
         yield key, value
 
 
-@pytest.mark.slow
 def test_failed_step_of_a_multi_step_job_can_be_replayed(cluster, tmp_path):
     steps = [Step(mapper=Words, reducer="sum"), Step(mapper=FailsLast), Step(mapper=FailsLast)]
     third = Job("third", steps=steps, max_attempts=1, params={"gate": str(tmp_path / "gate")})

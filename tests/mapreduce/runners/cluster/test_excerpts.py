@@ -19,6 +19,8 @@ from mapreduce.data import inputs
 from mapreduce.errors import NotUploaded
 from mapreduce.runners.cluster import input_copies
 
+pytestmark = pytest.mark.slow
+
 _DRAW = random.Random(1).getrandbits
 WORDS = [f"{_DRAW(128):032x}" for _ in range(50_000)]
 TEXT = "".join(f"{word}\n" for word in WORDS).encode()
@@ -119,7 +121,6 @@ def uploaded(store, first_bytes):
 
 
 @pytest.mark.max_cases(slow=7)
-@pytest.mark.slow
 @pytest.mark.parametrize("name", CASES)
 def test_partly_uploaded_input_yields_its_first_records_then_not_uploaded(name):
     format, content = CASES[name]

@@ -15,6 +15,7 @@ keys = st.text(st.characters(exclude_categories=["Cs"]), min_size=1, max_size=24
 STORES = pytest.mark.parametrize("kind", [FolderStore, PackStore])
 
 
+@pytest.mark.slow
 @STORES
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(st.dictionaries(keys, st.binary(max_size=20), max_size=5))

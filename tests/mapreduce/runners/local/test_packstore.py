@@ -41,6 +41,7 @@ def run_reduce(store: PackStore, pieces: list[Piece], reducer: int, scratch: Pat
     return [(key, list(values)) for key, values in groups]
 
 
+@pytest.mark.slow
 def test_map_task_writes_one_pack_file_for_all_reducers(tmp_path: Path) -> None:
     folder = tmp_path / "pieces"
     pieces = [piece for index in range(MAPS) for piece in run_map(folder, index)]
@@ -86,6 +87,7 @@ def test_deleting_a_key_removes_its_attempts_whole_pack_file(tmp_path: Path) -> 
     assert [other.get(one).value for one in (key(1), key(0, map_index=1))] == [None, b"3"]
 
 
+@pytest.mark.slow
 def test_damaged_pack_file_never_returns_another_keys_value(tmp_path: Path) -> None:
     items = {key(n % 2, 0, n // 2): bytes([n]) * 8 for n in range(4)}
     PackStore(tmp_path).multi_put(items)

@@ -57,6 +57,7 @@ def test_pipe_from_process_substitution_is_split_like_a_file() -> None:
     assert sorted(int(line) for _, line in result) == list(range(100_000))
 
 
+@pytest.mark.slow
 def test_named_pipe_is_read_once_and_decompressed_by_its_extension(tmp_path: Path) -> None:
     path = tmp_path / "words.txt.gz"
     os.mkfifo(path)
@@ -68,6 +69,7 @@ def test_named_pipe_is_read_once_and_decompressed_by_its_extension(tmp_path: Pat
     assert found == [("words.txt.gz", "to be")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("content", [b"to be\n", gzip.compress(b"to be\n", mtime=0)])
 def test_a_dash_is_stdin_on_the_command_line(
     content: bytes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -81,6 +83,7 @@ def test_a_dash_is_stdin_on_the_command_line(
     assert "'out' exists already" in str(again.exception) + again.output
 
 
+@pytest.mark.slow
 def test_existing_file_takes_precedence_over_special_input_names(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -97,6 +100,7 @@ def test_cluster_refuses_pipe_input_and_says_how_to_upload_it(path: str) -> None
         inputs.check("store", [InputSpec(path)], MemoryStore())
 
 
+@pytest.mark.slow
 def test_second_run_does_not_take_consumed_stdin_for_empty_input(monkeypatch) -> None:
     stdin = io.TextIOWrapper(io.BytesIO(b"to be\n"))
     monkeypatch.setattr("sys.stdin", stdin)
@@ -108,12 +112,14 @@ def test_second_run_does_not_take_consumed_stdin_for_empty_input(monkeypatch) ->
     assert list(job.run("-", runner="inline")) == [("stdin", "to be")]
 
 
+@pytest.mark.slow
 def test_empty_stdin_can_be_read_twice(monkeypatch) -> None:
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO()))
     job = Job("names", mapper=Names, reducers=0)
     assert list(job.run("-", runner="inline")) == list(job.run("-", runner="inline")) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["-", "/dev/fd/N"])
 @pytest.mark.parametrize("encoding", ["utf-8", "latin-1", "ascii"])
 @pytest.mark.parametrize(
@@ -144,6 +150,7 @@ def test_binary_stdin_is_refused_after_the_program_has_read_text_from_it(monkeyp
         Job("names", mapper=Names, reducers=0).run("-", runner="inline")
 
 
+@pytest.mark.slow
 def test_job_waits_for_the_rest_of_a_non_blocking_stdin(monkeypatch) -> None:
     reading, writing = os.pipe()
     os.write(writing, b"early\n")
@@ -193,6 +200,7 @@ def tar_member(data):
     return tarfile.TarFile(fileobj=archive).extractfile("book")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "buffer_of",
     [

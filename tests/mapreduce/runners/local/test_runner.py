@@ -150,6 +150,7 @@ def test_run_without_an_output_returns_objects_and_leaves_no_temporary_folder(
     assert list((tmp_path / "temp").iterdir()) == []
 
 
+@pytest.mark.slow
 def test_job_can_read_the_output_folder_of_another_job(tmp_path: Path) -> None:
     (tmp_path / "in.txt").write_text("b a b\n")
     first = Job("wc", mapper=Words, reducer=Sum, reducers=2, output_format="pickle")
@@ -197,6 +198,7 @@ class Balance(Mapper):
         self.context.count(f"less in step {self.context.step}", -self.context.reducers)
 
 
+@pytest.mark.slow
 def test_counters_may_be_zero_or_negative(tmp_path: Path) -> None:
     (tmp_path / "in.txt").write_text("a\n")
     steps = [Step(mapper=Balance, reducer=Sum, reducers=reducers) for reducers in (2, 3)]

@@ -82,6 +82,7 @@ def test_flush_after_discarding_waits_for_the_put_in_progress(store, writer):
     assert writer.keys("a-1.1") == list(store.list(store_keys.journal("a-1.1")))
 
 
+@pytest.mark.slow
 def test_short_run_acknowledges_its_results_without_writing_a_journal(masters, store):
     worker = TaskServer()
     term, orders = begin(masters, worker)
@@ -91,6 +92,7 @@ def test_short_run_acknowledges_its_results_without_writing_a_journal(masters, s
     assert journal.read(store, orders.run[0].attempt.task.job) == []
 
 
+@pytest.mark.slow
 def test_successor_needs_no_journal_if_the_final_record_arrives_late(masters, store):
     worker = TaskServer()
     first, orders = begin(masters, worker)

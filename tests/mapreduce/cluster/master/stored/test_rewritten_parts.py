@@ -90,6 +90,7 @@ def assert_published(masters, store, run):
     assert table["value"].to_pylist() == [6, 0.5]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("leaders", [1, 2])
 def test_all_leaders_publish_the_same_rewritten_parts_and_delete_the_originals(
     leaders, store, tmp_path
@@ -108,6 +109,7 @@ def test_all_leaders_publish_the_same_rewritten_parts_and_delete_the_originals(
         assert_published(masters, store, run)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["takeover", "failure"])
 def test_rewrite_task_runs_again_after_a_takeover_or_failure(fault, store, tmp_path):
     with succession(store, tmp_path) as masters:
@@ -123,6 +125,7 @@ def test_rewrite_task_runs_again_after_a_takeover_or_failure(fault, store, tmp_p
         assert_published(masters, store, run)
 
 
+@pytest.mark.slow
 def test_job_can_be_killed_while_it_waits_for_rewrite_tasks(store, tmp_path):
     with succession(store, tmp_path) as masters:
         term, run = finish_tasks(masters, store, [6, 0.5], worker := Rewriter())

@@ -68,6 +68,7 @@ def masters(store, tmp_path) -> Iterator[Succession]:
         yield masters
 
 
+@pytest.mark.slow
 def test_takeover_reruns_only_unfinished_tasks(masters, store):
     worker = TaskServer(slots=1)
     first, orders = begin(masters, worker)
@@ -87,6 +88,7 @@ def test_takeover_reruns_only_unfinished_tasks(masters, store):
     assert record.counters["lines"] == 2
 
 
+@pytest.mark.slow
 def test_running_attempts_continue_under_the_new_master(masters, store):
     worker = TaskServer()
     _, orders = begin(masters, worker)
@@ -99,6 +101,7 @@ def test_running_attempts_continue_under_the_new_master(masters, store):
     assert parts(store) == [b"be\t1\n"] * 2
 
 
+@pytest.mark.slow
 def test_task_result_is_not_acknowledged_before_it_is_journaled(masters, store):
     worker = TaskServer()
     first, orders = begin(masters, worker)
@@ -136,6 +139,7 @@ def test_two_masters_in_the_same_commit_write_the_same_output(masters, store):
     assert len(set(store.list("file:")) - inputs) == 2  # one chunk for each published part
 
 
+@pytest.mark.slow
 def test_deposed_master_cannot_commit_kill_or_create_jobs(masters, store):
     worker = TaskServer()
     first, orders = begin(masters, worker)
@@ -191,6 +195,7 @@ def test_deposed_master_deletes_no_task_output(masters, store):
     assert b"".join(files.read(store, f"/out/wc/part-{attempt.task.index:05d}")) == b"second\n"
 
 
+@pytest.mark.slow
 def test_killed_job_stays_killed_after_a_takeover(masters, store):
     worker = TaskServer()
     first, orders = begin(masters, worker)
@@ -216,6 +221,7 @@ def test_paused_job_stays_paused_after_a_takeover(masters, store):
     assert len(restarted.report(second).run) == 2
 
 
+@pytest.mark.slow
 def test_failed_job_stays_failed_after_a_takeover(masters, store):
     worker = TaskServer()
     first, orders = begin(masters, worker, max_attempts=1)
@@ -252,6 +258,7 @@ def test_map_with_lost_output_runs_again_after_a_takeover(masters, store):
     assert once_more.attempt.task == maps[0].task
 
 
+@pytest.mark.slow
 def test_output_of_an_unreported_attempt_is_deleted_when_the_run_ends(masters, store, monkeypatch):
     monkeypatch.setattr("mapreduce.engine.runs.cleanup.LATE_CLEANUP_S", 0.05)
     worker = TaskServer()
@@ -279,6 +286,7 @@ def test_output_of_an_unreported_attempt_is_deleted_when_the_run_ends(masters, s
     assert parts(store) == [b"be\t1\n"] * 2
 
 
+@pytest.mark.slow
 def test_shuffle_pieces_are_deleted_again_if_a_replica_was_down(masters, store, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.dispatcher.PENDING_DELETIONS_S", 0.02)
     replicas = ["memory", "down"]
@@ -304,6 +312,7 @@ def test_shuffle_pieces_are_deleted_again_if_a_replica_was_down(masters, store, 
     yield_until(lambda: not any(store.list("piece:")), "it to go too")
 
 
+@pytest.mark.slow
 def test_run_without_failures_is_cleaned_up_without_listing_keys(masters, store, monkeypatch):
     # Turn off the leader's periodic key listings.
     for interval in "PENDING_DELETIONS_S", "SECOND_LOAD_S":
@@ -337,6 +346,7 @@ def map_outcomes(orders: ReportReply) -> tuple[list[Outcome], str]:
     return outcomes, store_keys.block_key(attempt.task.job, piece, 0)
 
 
+@pytest.mark.slow
 def test_failed_attempts_are_counted_exactly_once_across_a_takeover(masters, store):
     worker = TaskServer()
     first, orders = begin(masters, worker, max_attempts=2)
@@ -352,6 +362,7 @@ def test_failed_attempts_are_counted_exactly_once_across_a_takeover(masters, sto
     assert "failed in all 2 attempts" in second.requests.record("wc").error
 
 
+@pytest.mark.slow
 def test_multi_step_run_continues_in_its_current_step_after_a_takeover(masters, store):
     worker = TaskServer()
     steps = StepSpec(reducers=0), StepSpec(reducers=0)
@@ -377,6 +388,7 @@ def test_multi_step_run_continues_in_its_current_step_after_a_takeover(masters, 
     assert [skipped.step for skipped in record.skipped] == [1, 1]
 
 
+@pytest.mark.slow
 def test_journal_and_decisions_are_deleted_after_a_taken_over_run_ends(masters, store, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.dispatcher.SECOND_LOAD_S", 0.1)
     worker = TaskServer()
@@ -395,6 +407,7 @@ def test_journal_and_decisions_are_deleted_after_a_taken_over_run_ends(masters, 
     yield_until(lambda: second.dispatcher.election.decided == {}, "the decisions to be forgotten")
 
 
+@pytest.mark.slow
 def test_each_master_logs_its_own_part_of_a_run(masters, store):
     worker = TaskServer()
     _, orders = begin(masters, worker)
@@ -479,6 +492,7 @@ def stored_late(masters: Succession, store: GatedStore, worker: TaskServer) -> T
     return second
 
 
+@pytest.mark.slow
 def test_job_stored_after_a_takeover_is_found_on_request(masters, store):
     worker = TaskServer()
     second = stored_late(masters, store, worker)
@@ -489,6 +503,7 @@ def test_job_stored_after_a_takeover_is_found_on_request(masters, store):
     assert parts(store) == [b"be\t1\n"] * 2
 
 
+@pytest.mark.slow
 def test_job_stored_after_a_takeover_runs_without_a_request(masters, store, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.dispatcher.SECOND_LOAD_S", 0.2)
     second = stored_late(masters, store, TaskServer())

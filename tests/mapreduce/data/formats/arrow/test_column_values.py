@@ -120,6 +120,7 @@ def test_text_output_contains_every_item_and_digit_of_an_array(name, wrap):
     assert np.get_printoptions() == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wrap", [pd.Series, pd.Index, lambda items: pd.DataFrame([items])])
 def test_text_output_contains_every_item_of_a_pandas_object(wrap):
     words = [f"word{number}" for number in range(200)]

@@ -42,6 +42,7 @@ def assert_same(found: Any, wanted: Any) -> None:
         assert isinstance(found, bool) == isinstance(wanted, bool)
 
 
+@pytest.mark.slow
 @given(
     records=FILES,
     ends=st.lists(st.sampled_from(["\n", "\n\n", "\r\n", " \n"]), min_size=1, max_size=3),

@@ -28,6 +28,7 @@ def written(dataset, folder):
     return parquet.read_table(folder)["value"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "dtype",
     [polars.Datetime("ns"), polars.Datetime("ns", "UTC"), polars.Duration("ns"), polars.Time],
@@ -40,6 +41,7 @@ def test_returned_frame_keeps_nanoseconds(dtype, tmp_path):
     assert written(dataset, tmp_path).cast("int64").to_pylist() == NANOSECONDS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("per_task", [1, 3])
 @pytest.mark.parametrize(
     "operation",
@@ -59,6 +61,7 @@ async def awaited_times(counts):
     return times(counts)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("policy", [{}, {"retries": 1}, {"on_error": "reject"}], ids=str)
 @pytest.mark.parametrize("function", [times, awaited_times])
 @pytest.mark.parametrize("method", ["flat_map", "map_batches"])
@@ -68,6 +71,7 @@ def test_series_keeps_nanoseconds_in_every_kind_of_call(method, function, policy
     assert written(dataset, tmp_path).cast("int64").to_pylist() == NANOSECONDS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_async", [False, True])
 @pytest.mark.parametrize("method", ["flat_map", "map_batches"])
 @pytest.mark.parametrize(
@@ -92,11 +96,13 @@ def test_item_is_rejected_if_its_series_is_out_of_range(dtype, too_large, first,
     assert dataset.collect(runner="inline") == [first, first]
 
 
+@pytest.mark.slow
 def test_times_in_a_dict_of_series_reach_the_next_function_as_datetimes():
     rows = Dataset.from_items([1_001]).map_batches(lambda batch: {"value": times(batch)})
     assert rows.map(lambda row: row["value"].year).collect(runner="inline") == [1970]
 
 
+@pytest.mark.slow
 def test_items_of_a_series_of_lists_are_series():
     vectors = Dataset.from_items([1]).map_batches(lambda batch: polars.Series([[1.0, 2.0]]))
     assert vectors.map(lambda vector: list(vector * 2)).collect(runner="inline") == [[2.0, 4.0]]

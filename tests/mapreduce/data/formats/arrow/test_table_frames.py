@@ -115,6 +115,7 @@ def no_python_objects(monkeypatch):
     monkeypatch.setattr(table_frames, "_column", None)
 
 
+@pytest.mark.slow
 def test_tables_keep_their_types_through_steps(line, tmp_path, no_python_objects):
     steps = [Step(mapper=Makes), Step(mapper=Same), Step(mapper=Narrow)]
     job = Job("tables", steps=steps, output_format="parquet:columns=small,time")
@@ -122,11 +123,13 @@ def test_tables_keep_their_types_through_steps(line, tmp_path, no_python_objects
     assert pyarrow.parquet.read_table(tmp_path / "out") == TABLE.select(["small", "time"])
 
 
+@pytest.mark.slow
 def test_columnar_reduce_passes_a_table_to_the_next_step(line, no_python_objects):
     job = Job("tables", steps=[Step(mapper=Small, reducer="max"), Step(mapper=Types)])
     assert list(job.run(line, runner="inline")) == [("key", "int64"), ("value", "int64")]
 
 
+@pytest.mark.slow
 def test_map_table_reads_the_result_of_another_job():
     numbers = Job("numbers").run("range:3", runner="inline")
     assert list(Job("same", mapper=Same).run(numbers, runner="inline")) == list(numbers)

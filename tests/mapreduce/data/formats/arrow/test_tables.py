@@ -66,6 +66,7 @@ PARTS = st.sampled_from(
 )
 
 
+@pytest.mark.slow
 @given(
     name=st.sampled_from(
         [
@@ -175,6 +176,7 @@ ODD = st.sampled_from(
 )
 
 
+@pytest.mark.slow
 @given(
     name=st.sampled_from(
         [

@@ -24,6 +24,7 @@ def test_comma_wins_a_tie_below_a_long_preamble():
     assert values("csv:header=71", "#\n" * 70 + "a;b,c\n1;2,3\n") == [{"a;b": "1;2", "c": "3"}]
 
 
+@pytest.mark.slow
 @given(st.lists(st.lists(st.text('a ",\n', max_size=6), min_size=1, max_size=3)), st.data())
 def test_trim_ignores_spaces_around_quoted_fields(rows, data):
     def padded(cell):

@@ -85,6 +85,7 @@ def test_csv_file_longer_than_the_detection_sample_is_read_whole(end, cell):
     assert items(text) == [{"n": number, "text": cell} for number, cell in rows]
 
 
+@pytest.mark.slow
 def test_csv_dialect_is_detected_in_gzip_and_zip_files(tmp_path):
     content = as_csv(TITLES["padded"] + ROWS, delimiter=";").encode()
     (tmp_path / "a.csv.gz").write_bytes(gzip.compress(content))
@@ -125,6 +126,7 @@ def test_semicolon_file_with_a_title_and_no_rows_needs_the_delimiter_option():
     assert items("Sales\n\na,b,c\n") == []
 
 
+@pytest.mark.slow
 @given(st.integers(2, 4), st.data())
 def test_first_line_of_plain_names_is_the_header_whatever_follows(width, data):
     cell = st.text('a1 ,;|\t"\n', max_size=4)
@@ -185,12 +187,14 @@ def test_empty_rows_of_a_spreadsheet_are_skipped_in_rows_and_tables(empty, other
     assert [row for batch in batches for row in batch.table.to_pylist()] == expected
 
 
+@pytest.mark.slow
 def test_row_without_values_is_kept_if_a_job_wrote_it(tmp_path):
     rows = [{"a": "x", "b": "y"}, {"a": "", "b": ""}]
     Dataset.from_items(rows).write(tmp_path, format="csv", runner="inline")
     assert Dataset.read(tmp_path).collect(runner="inline") == rows
 
 
+@pytest.mark.slow
 def test_row_without_values_is_kept_in_an_archived_output(tmp_path):
     rows = [{"a": "x", "b": "y"}, {"a": "", "b": ""}]
     Dataset.from_items(rows).write(tmp_path / "out", format="csv", runner="inline")
@@ -238,6 +242,7 @@ def test_ambiguous_csv_file_is_refused_with_the_options_to_choose_from(text, say
         items(text)
 
 
+@pytest.mark.slow
 @given(st.integers(2, 4), st.data())
 def test_a_header_with_one_name_is_not_taken_for_a_title(width, data):
     cell = st.sampled_from(["1", "2.5", "1e-05", "2020", "nan", "ann"])

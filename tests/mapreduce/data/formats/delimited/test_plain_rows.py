@@ -10,6 +10,8 @@ from mapreduce.data.slices import Slice
 from mapreduce.errors import BadRecord
 from tests.mapreduce.data.formats.reads import BytesReader
 
+pytestmark = pytest.mark.slow
+
 ODD = ["", " ", "a", "a,b,c", '"x\ny",z', '"x\n1,2\n3,4\ny",z', "a\rb,c", " a,\\", "\0,\u2028", '"']
 LINES = st.tuples(
     st.sampled_from(["1,2", "é,", ","] * 10 + ODD),
@@ -27,7 +29,6 @@ def batches(option, content):
         return str(error)
 
 
-@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("option", OPTIONS)
 @given(lines=st.lists(LINES.map("".join), max_size=12))
 def test_csv_fast_path_gives_the_same_batches_as_the_csv_module(option, lines):

@@ -71,7 +71,7 @@ def test_csv_split_at_any_offsets_gives_the_rows_that_were_written(seed, monkeyp
     assert [list(row.values()) for one in tables for row in one.table.to_pylist()] == rows
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "options", ["", ":escapes=yes", ":trim=yes", ":escapes=yes:trim=yes", ":delimiter=semicolon"]
 )
@@ -125,7 +125,7 @@ def tasks_of(dataset):
     return dataset.map_batches(lambda rows: [len(rows)]).collect(**SMALL_SPLITS)
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [None, "csv"])
 def test_a_dataset_splits_a_large_file_unless_its_map_tasks_write_files(name, orders, tmp_path):
     rows = Dataset.read(orders, format=name)
@@ -139,6 +139,7 @@ def test_a_dataset_splits_a_large_file_unless_its_map_tasks_write_files(name, or
     assert len(chosen.write(tmp_path / "four.jsonl", **SMALL_SPLITS).parts) == 4
 
 
+@pytest.mark.slow
 def test_csv_is_not_split_for_jobs_small_files_or_a_raised_field_limit(orders, monkeypatch):
     assert len(Job("copy", input_format="csv", split_bytes=1000).run(orders, **INLINE).parts) == 1
     assert len(tasks_of(Dataset.read(orders, format="csv:split=no"))) == 1

@@ -32,6 +32,7 @@ def test_string_pairs_round_trip_through_csv_and_tsv(
         assert found == rows
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["csv", "tsv", "csv:escapes=yes"])
 @given(st.lists(anything))
 def test_single_column_of_arbitrary_strings_round_trips(name: str, column: list[str]) -> None:

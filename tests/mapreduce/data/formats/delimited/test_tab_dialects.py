@@ -60,6 +60,7 @@ def test_pandas_tsv_is_refused_with_a_format_that_reads_it(tmp_path, cell):
         list(tables(Slice("file", 0, len(content)), BytesReader(content)))
 
 
+@pytest.mark.slow
 @given(
     st.sampled_from(["tsv", "tsv:escapes=no", "tsv:header=yes"]),
     st.sampled_from([csv.QUOTE_MINIMAL, csv.QUOTE_ALL, csv.QUOTE_NONNUMERIC]),
@@ -154,6 +155,7 @@ class CountingReader(BytesReader):
             yield block
 
 
+@pytest.mark.slow
 def test_search_for_a_refutation_is_limited(monkeypatch):
     monkeypatch.setattr(tab_checking, "MAX_SEARCH_BYTES", 10_000)
     content = b'"a, b"\n' * 200_000

@@ -29,6 +29,7 @@ def items(name, text, **options):
     return [value for _, value in read(name, text.encode(), path="a.json", **options)]
 
 
+@pytest.mark.slow
 @given(st.lists(values, max_size=6), st.sampled_from([None, 2]), st.booleans(), st.integers(1, 40))
 def test_json_array_elements_are_records_keyed_by_byte_offset(
     elements, indent, is_ascii, block_size
@@ -41,6 +42,7 @@ def test_json_array_elements_are_records_keyed_by_byte_offset(
     assert read("auto", content, [block_size, 2 * block_size], path="a.json") == found
 
 
+@pytest.mark.slow
 @given(st.lists(values, max_size=3), st.data())
 def test_damaged_text_is_refused_if_the_json_module_refuses_it(elements, data):
     text = json.dumps(elements)
@@ -137,6 +139,7 @@ def test_datasets_read_plain_and_compressed_json_arrays_as_items_and_tables(tmp_
         assert rows.map_batches(lambda table: table).collect(runner="inline") == wanted
 
 
+@pytest.mark.slow
 def test_first_json_line_may_be_cut_off_anywhere():
     first = json.dumps({"id": 9, "tags": ["a", {"b": 1}]})
     rest = "".join(f"\n{json.dumps(row)}\n" for row in ROWS)

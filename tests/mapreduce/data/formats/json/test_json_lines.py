@@ -49,6 +49,7 @@ PIECES = st.sampled_from(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(PIECES, max_size=9).map("".join))
 @example("{}{}\n{}\n[]")
 @example("{}{}\n\n")

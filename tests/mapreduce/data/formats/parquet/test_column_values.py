@@ -229,6 +229,7 @@ storable_columns = st.one_of(
 )
 
 
+@pytest.mark.slow
 @given(storable_columns)
 def test_values_round_trip_through_parquet_without_declared_types(column: list[Any]) -> None:
     pairs = list(enumerate(column))

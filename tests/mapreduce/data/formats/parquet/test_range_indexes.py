@@ -8,6 +8,8 @@ import pytest
 from mapreduce import Dataset
 from mapreduce.errors import JobError
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline"}
 IDS = [50, 40, 30, 20, 10]
 ROWS = [{"size": size, "id": number} for size, number in enumerate(IDS)]
@@ -52,7 +54,6 @@ def test_unnamed_and_outdated_indexes_are_no_columns(path):
     assert Dataset.read(path).collect(**INLINE) == [{"size": 7}]
 
 
-@pytest.mark.slow
 def test_index_is_no_column_of_a_delta_table(path):
     deltalake = pytest.importorskip("deltalake")
     deltalake.convert_to_deltalake(table := path.parent)

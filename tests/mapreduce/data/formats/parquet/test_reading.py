@@ -41,18 +41,21 @@ def visits(tmp_path):
     return tmp_path / "visits"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mapper", [None, TableRows])
 @pytest.mark.parametrize("options", ["", ":split=yes"])
 def test_partition_columns_have_one_type_in_all_files(visits, options, mapper):
     assert rows(visits, options, mapper=mapper, split_bytes=300) == VISITS.to_pylist()
 
 
+@pytest.mark.slow
 def test_partition_columns_can_be_chosen_or_left_out(visits):
     assert rows(visits, ":columns=zip") == VISITS.select(["zip"]).to_pylist()
     assert rows(visits, ":columns=n,zip:pairs=yes") == ["01", "2", "3"]
     assert rows(visits, ":hive=no") == VISITS.select(["n"]).to_pylist()
 
 
+@pytest.mark.slow
 def test_copy_contains_the_same_partition_columns_that_pyarrow_reads(visits, tmp_path):
     job = Job("copy", input_format="parquet:columns=n,year", output_format="parquet:keys=no")
     job.run(visits, output=tmp_path / "out", runner="inline")
@@ -66,6 +69,7 @@ def test_partition_folder_changes_neither_pairs_nor_stored_columns():
     assert read("parquet", content, path="/c0=x/file") == [(0, {"c0": 1, "c1": 2})]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("use_dictionary", [False, True])
 def test_empty_row_groups_are_skipped(use_dictionary, tmp_path):
     with pq.ParquetWriter(tmp_path / "a", VISITS.schema, use_dictionary=use_dictionary) as writer:
@@ -74,6 +78,7 @@ def test_empty_row_groups_are_skipped(use_dictionary, tmp_path):
     assert rows(tmp_path, ":split=yes", split_bytes=500) == VISITS.to_pylist()
 
 
+@pytest.mark.slow
 def test_codec_suffix_may_mean_internal_or_whole_file_compression(tmp_path):
     (tmp_path / "a.parquet.zst").write_bytes(file_of([1], compression="zstd"))
     (tmp_path / "b.parquet.gz").write_bytes(gzip.compress(file_of([2])))
@@ -95,6 +100,7 @@ def test_io_error_is_not_reported_as_a_corrupt_file(error, file_bytes):
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mapper", [None, TableRows])
 @pytest.mark.parametrize("options", ["", ":split=yes"])
 def test_a_page_that_fails_its_checksum_is_refused(options, mapper, tmp_path):

@@ -22,6 +22,7 @@ def table(content: bytes) -> Any:
     return pyarrow.parquet.read_table(io.BytesIO(content))
 
 
+@pytest.mark.slow
 def test_pairs_are_written_as_key_and_value_columns() -> None:
     pairs = [(f"é{number}", number) for number in range(10_000)]
     content = encoded("parquet", pairs)

@@ -31,6 +31,7 @@ def test_bom_determines_the_encoding_and_is_stripped(
     assert found[0][0] == 0
 
 
+@pytest.mark.slow
 @given(
     st.text(alphabet="\u0a0a上\u010a字😀 \n", max_size=30),
     st.sampled_from(["utf-16-le", "utf-16-be", "utf-32-le"]),

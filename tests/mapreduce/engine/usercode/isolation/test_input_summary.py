@@ -40,6 +40,7 @@ def in_empty_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("name", PIPELINES)
 def test_numbers_depend_on_the_items(name):
     low, again, high = (PIPELINES[name](r).collect(runner="inline") for r in (0.25, 0.25, 0.75))
@@ -61,6 +62,7 @@ def test_task_keeps_its_numbers_if_only_other_items_change():
     assert first_of(["a"]) == first_of(["a", "b"])
 
 
+@pytest.mark.slow
 def test_later_operations_without_a_function_do_not_change_the_numbers():
     rows = Dataset.range(40).map(lambda n: {"n": n, "x": random.random()})
     expected = rows.collect(runner="inline")

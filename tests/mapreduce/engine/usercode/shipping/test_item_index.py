@@ -63,6 +63,7 @@ class Sent:
         return [item for _, item in batch.pairs]
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("blocks", [10, 100])
 @pytest.mark.parametrize("is_staged", [False, True])
 def test_bytes_fetched_for_a_block_do_not_grow_with_the_input(tmp_path, blocks, is_staged) -> None:
@@ -125,6 +126,7 @@ def test_small_file_and_file_of_a_stored_job_are_fetched_whole(tmp_path, count, 
     assert [sent.store.fetched_bytes] == sent.whole_bytes
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("change", ["other items", "truncated", "other items and their index"])
 def test_replaced_items_are_refused(tmp_path: Path, change: str) -> None:
     rows = random_rows(400, 1000)

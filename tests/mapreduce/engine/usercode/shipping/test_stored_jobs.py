@@ -15,20 +15,17 @@ from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.usercode.shipping import loading
 from mapreduce.runners.local import runner
 
+pytestmark = pytest.mark.slow
+
 VERSIONS = {
     path.stem: json.loads(path.read_text())
     for path in sorted((Path(__file__).parent / "stored").glob("*.json"))
 }
-QUICK = ("steps", "hadoop with a partitioner")
 
 
 @pytest.mark.parametrize(
     ("version", "name"),
-    [
-        pytest.param(version, name, marks=() if name in QUICK else pytest.mark.slow)
-        for version, stored in VERSIONS.items()
-        for name in stored["jobs"]
-    ],
+    [(version, name) for version, stored in VERSIONS.items() for name in stored["jobs"]],
 )
 def test_job_stored_by_an_earlier_release_gives_the_same_output(
     version, name, tmp_path, monkeypatch

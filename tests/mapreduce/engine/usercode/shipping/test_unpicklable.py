@@ -18,7 +18,7 @@ RATES = """
 """
 
 
-@pytest.mark.max_cases(quick=2)
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("cell", "named"),
     [

@@ -244,6 +244,7 @@ def test_slow_cache_lookups_do_not_exhaust_the_masters_threads() -> None:
     assert [one.get() for one in look_ups] == [True, True]
 
 
+@pytest.mark.slow
 def test_large_cache_record_is_returned_only_intact_and_to_its_owner() -> None:
     store = MemoryStore()
     run, record = SimulatedRun(store, "a"), DATA * 1000

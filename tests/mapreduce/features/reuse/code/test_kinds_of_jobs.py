@@ -125,6 +125,7 @@ def test_hadoop_mapper_and_reducer_have_separate_fingerprints(tmp_path: Path) ->
 PLAIN = "from mapreduce import Mapper as MyMapper, Reducer as MyReducer\n"
 
 
+@pytest.mark.slow
 def test_fingerprint_includes_the_content_of_side_files(tmp_path: Path) -> None:
     files = {"job.py": PLAIN, "stop.txt": "the"}
     found = changes(tmp_path, files, "the", "and", files=["stop.txt"])
@@ -258,6 +259,7 @@ def test_mappers_fingerprint_includes_a_reducer_script_that_it_may_open(tmp_path
     assert maps == ["the side file fold.sh changed"]
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     "source",
     [
@@ -373,6 +375,7 @@ def patch() -> Iterator[pytest.MonkeyPatch]:
     time.tzset()
 
 
+@pytest.mark.slow
 def test_fingerprint_includes_versions_time_zone_locale_and_decimal_context(
     tmp_path: Path, patch: pytest.MonkeyPatch
 ) -> None:
@@ -403,6 +406,7 @@ def test_code_digest_includes_the_exception_table() -> None:
     assert Digests(repr).of("", code) != Digests(repr).of("", other)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", ["do_hash = hash", "do_hash = lambda key: hash(key)"])
 def test_fingerprint_includes_the_hash_seed_only_where_hash_is_called(
     tmp_path: Path, source: str

@@ -84,6 +84,7 @@ def test_cache_size_limit_never_evicts_entries_of_the_current_run(cache: Path) -
     assert sorted(file.name[0] for file in cache.iterdir()) == ["a", "d", "e"]
 
 
+@pytest.mark.slow
 def test_trimming_and_clearing_keep_foreign_files(project: Project, cache: Path) -> None:
     cache.mkdir(parents=True, exist_ok=True)
     (cache / "CACHEDIR.TAG").touch()
@@ -141,6 +142,7 @@ def test_missing_source_of_a_cache_file_is_an_error(cache, tmp_path):
         CacheFolder(cache, Limits()).write(digest("a"), "job", frames, 4, None)
 
 
+@pytest.mark.slow
 def test_run_succeeds_and_warns_if_the_cache_is_too_small(
     project: Project, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -162,6 +164,7 @@ def test_a_run_succeeds_and_warns_if_the_disk_is_full(
     assert project.run().tasks == ALL
 
 
+@pytest.mark.slow
 def test_run_succeeds_and_warns_if_the_cache_folder_cannot_be_created(
     project: Project, cache: Path
 ) -> None:
