@@ -135,8 +135,9 @@ def errors_of(boxed: Bench, statement: str, paths: Iterable[object]) -> dict[str
 def test_host_files_are_hidden_in_the_sandbox(boxed: Bench, tmp_path: Path) -> None:
     (tmp_path / "secret").write_text(SECRET)
     paths = (tmp_path / "secret", Path.home(), "/etc/shadow", "/etc/passwd", "/home", "/var")
-    # Folders that contain Python are visible in the sandbox. The home folder may be among them.
-    absent = [path for path in paths if Path(path) not in Path(sys.base_prefix).parents]
+    # Folders that contain Python or the project are visible in the sandbox.
+    visible = {*Path(sys.base_prefix).parents, *Path(sys.prefix).parents, *Path(PROJECT).parents}
+    absent = [path for path in paths if Path(path) not in visible]
     found = errors_of(boxed, "os.stat(path)", absent)
     assert found == {str(path): "ENOENT" for path in absent}
     error = boxed.run("os.stat('/etc/shadow')").error
