@@ -4,7 +4,7 @@
 `max_cases(slow=2)` keeps two of the slow cases in CI, and marks the others `long`.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
 import pytest
@@ -47,6 +47,22 @@ def _length(item: pytest.Item) -> str:
 
 
 def _without(cases: Sequence[pytest.Item], count: int) -> list[pytest.Item]:
-    """Return all cases except `count` that are evenly spread from the first to the last."""
-    kept = {round(number * (len(cases) - 1) / max(1, count - 1)) for number in range(count)}
-    return [case for place, case in enumerate(cases) if place not in kept]
+    """Return all cases except `count`, which vary each parameter as much as possible.
+
+    Among equally varied cases, those that are evenly spread from the first to the last are kept.
+    """
+    surplus = dict(enumerate(cases))
+    uses: Counter[tuple[int, str]] = Counter()
+    for number in range(min(count, len(cases))):
+        aim = round(number * (len(cases) - 1) / max(1, count - 1))
+        ranks = {
+            place: (sum(uses[value] for value in _values(case)), abs(place - aim))
+            for place, case in surplus.items()
+        }
+        uses.update(_values(surplus.pop(min(ranks, key=ranks.get))))
+    return list(surplus.values())
+
+
+def _values(case: pytest.Item) -> list[tuple[int, str]]:
+    """Return the position and id of each of a case's parameters."""
+    return list(enumerate(case.name.partition("[")[2].removesuffix("]").split("-")))

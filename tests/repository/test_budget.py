@@ -67,6 +67,14 @@ def test_dear(): pass
 @pytest.mark.slow
 def test_other(): pass
 """
+STACKED = """
+import pytest
+@pytest.mark.slow
+@pytest.mark.max_cases(slow=4)
+@pytest.mark.parametrize("number", [1, 2, 3, 4])
+@pytest.mark.parametrize("letter", ["a", "b", "c", "d"])
+def test_stacked(letter, number): pass
+"""
 
 
 def collected(folder, *arguments):
@@ -110,3 +118,13 @@ def test_case_dropped_from_quick_tests_by_max_cases_still_runs_in_ci(tmp_path, m
     slow = collected(tmp_path, "-p", "tests.plugins.budget", "-m", "slow and not long")
     names = [row.removeprefix("test_sample.py::test_") for row in slow]
     assert names == ["rows[0]", "rows[1]", "rows[3]", "rows[5]", "other"]
+
+
+@pytest.mark.slow
+def test_max_cases_keeps_each_value_of_stacked_parameters(tmp_path, monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", str(ROOT))
+    monkeypatch.delenv("PYTEST_ADDOPTS", raising=False)
+    (tmp_path / "test_sample.py").write_text(STACKED)
+    in_ci = collected(tmp_path, "-p", "tests.plugins.budget", "-m", "not long")
+    letters, numbers = zip(*(re.search(r"\[(.)-(.)\]", row).groups() for row in in_ci))
+    assert (sorted(letters), sorted(numbers)) == (list("abcd"), list("1234"))
