@@ -52,7 +52,7 @@ def contents(result):
     return {part: b"".join(result._read_part(part)) for part in result.parts}
 
 
-@pytest.mark.max_cases(slow=4)
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("name", OF_PARQUET)
 def test_parquet_query_result_matches_duckdb(name, folder, tmp_path, monkeypatch):
     monkeypatch.delattr(ReadParquet, "_records")

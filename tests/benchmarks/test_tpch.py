@@ -25,6 +25,7 @@ def folder(tmp_path_factory):
     return folder
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("number", QUERIES)
 def test_tpch_result_matches_duckdb_locally_and_on_a_cluster(
     number, folder, common_cluster, capsys, monkeypatch

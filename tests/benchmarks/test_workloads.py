@@ -43,7 +43,7 @@ def by_hand(data, tmp_path_factory):
     return folder
 
 
-@pytest.mark.max_cases(slow=2)
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", our_jobs.JOBS)
 def test_job_output_matches_the_handwritten_program(name, data, by_hand, tmp_path):

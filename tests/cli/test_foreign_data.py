@@ -110,6 +110,7 @@ def test_deleting_uploads_keeps_other_files(store):
     assert input_copies.first_foreign(store) == foreign[0]
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("foreign", [["_SUCCESS", "part-00000"], ["part-00000"], []])
 def test_removing_a_job_keeps_the_output_of_another_program(config, mapreduce, foreign):
@@ -126,6 +127,7 @@ def test_removing_a_job_keeps_the_output_of_another_program(config, mapreduce, f
     assert ("are kept" in removal.stderr) == bool(foreign)
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("flags", [[], ["--merged"]])
 def test_removing_a_job_keeps_a_merged_file_of_the_user(config, mapreduce, flags):

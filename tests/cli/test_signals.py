@@ -66,6 +66,7 @@ def wait_for_task(folder: Path) -> None:
     wait_until(lambda: list(folder.glob("out/_temporary/*/*")), "a task that writes")
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("number", shutdown.SIGNALS)
 def test_job_stopped_by_a_signal_cleans_up_and_can_run_again(
     tmp_path: Path, start, number: int

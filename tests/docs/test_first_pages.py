@@ -92,18 +92,18 @@ def test_the_readme_works_from_top_to_bottom(checkout: Path) -> None:
     assert list(run_page("README.md", checkout).glob("book/part-*"))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_readme_commands_work_twice_in_the_same_checkout(checkout: Path) -> None:
     run_page("README.md", checkout)
     assert list(run_page("README.md", checkout).glob("book/part-*"))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_getting_started_works_from_top_to_bottom(checkout: Path) -> None:
     assert list(run_page("docs/guides/getting-started.md", checkout).glob("fetched/part-*"))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_how_it_works_prints_what_it_shows(checkout: Path) -> None:
     run_page("docs/guides/how-it-works.md", checkout)
     assert not (checkout / "var/ideas").exists()

@@ -60,8 +60,7 @@ def cells_of(page: Path) -> list[str]:
     return [next(text for language, text in blocks(text_of(page)) if language == "python")]
 
 
-@pytest.mark.slow
-@pytest.mark.max_cases(slow=1)
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["datasets", "getting-started", "tables", "databases"])
 def test_a_guide_runs_in_a_kernel_with_only_the_extras_that_it_names(
     name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -36,6 +36,7 @@ WORDS = """5 5. +5 05 0 00 -0 0x10 16 1e1 10 nan NaN nan inf +inf infinity 5. 1_
 \xe9t\xe9 \u4e00 \u4e01 % \\t \\ " ' * $1 a,b"""
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("mapper", "reducer"),

@@ -50,6 +50,7 @@ def service(config):
             process.terminate()
 
 
+@pytest.mark.long
 @pytest.mark.faults
 def test_cart_service_and_its_job_keep_working_when_a_node_is_killed(tmp_path):
     pytest.importorskip("fastapi")

@@ -47,6 +47,7 @@ def test_convert_folder_converts_only_new_files_locally(two_days):
     two_days(open_output("local", "packed", MemoryStore()))
 
 
+@pytest.mark.long
 def test_convert_folder_converts_only_new_files_on_a_cluster(two_days, common_cluster):
     with Cluster(common_cluster.path) as cluster:
         two_days(

@@ -62,6 +62,7 @@ def test_daily_sales_adds_and_corrects_days_locally(monkeypatch, capsys):
     check("sales", runner="inline")
 
 
+@pytest.mark.long
 def test_daily_sales_adds_and_corrects_days_on_a_cluster(common_cluster):
     with Cluster(common_cluster.path) as cluster:
         for names in LOADS:

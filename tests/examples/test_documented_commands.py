@@ -32,6 +32,7 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
+@pytest.mark.max_cases(slow=14)
 @pytest.mark.slow
 @pytest.mark.parametrize(("source", "command"), COMMANDS)
 def test_documented_example_command_succeeds_and_writes_output(

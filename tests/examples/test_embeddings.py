@@ -68,6 +68,7 @@ def test_each_paragraph_is_a_row_with_a_vector_of_float32(table: pyarrow.Table) 
     assert table["vector"].type.value_type == pyarrow.float32()
 
 
+@pytest.mark.long
 def test_vectors_match_the_reference_and_similar_texts_are_nearest(table: pyarrow.Table) -> None:
     vectors = numpy.array(table["vector"].to_pylist())
     assert vectors.shape == (5, 384)

@@ -131,6 +131,7 @@ def test_k_means_assigns_equidistant_points_to_the_lower_numbered_group(tmp_path
     }
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(("start", "groups"), [(4, 4), (1, 1), ("far", 3)])
 def test_k_means_matches_lloyds_algorithm(tmp_path: Path, start: int | str, groups: int) -> None:
     chance = random.Random(19)
@@ -163,6 +164,7 @@ def test_k_means_matches_lloyds_algorithm(tmp_path: Path, start: int | str, grou
 # Triangles ---------------------------------------------------------------------------------------
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("edges", [0, 40, 150, "star"])
 def test_triangles_example_matches_a_brute_force_search(tmp_path: Path, edges: int | str) -> None:
     chance = random.Random(23)

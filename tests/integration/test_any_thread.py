@@ -51,6 +51,7 @@ def at_the_end(body, ending="thread"):
     return f"def late():\n{indent(body, '    ')}\n{ENDINGS[ending]}\n"
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("ending", ENDINGS)
 def test_files_work_after_the_main_thread_has_ended(fs, run_program, tmp_path, ending):
@@ -81,6 +82,7 @@ assert b"".join(files.read(store, "/a")) == bytes(9 << 20)
     run_program(at_the_end(work))
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local", "cluster"])
 def test_job_runs_after_the_main_thread_has_ended(run_program, runner):
@@ -108,6 +110,7 @@ job.submit()
     assert b"0\tto be\n" in written.values()
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("is_daemon", [False, True])
 def test_file_that_a_thread_drops_is_written_before_exit(fs, run_program, is_daemon):
@@ -229,6 +232,7 @@ def test_dropped_file_is_published_at_once_while_another_thread_collects():
     assert publishers == [threading.current_thread()]
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("chunks_before", lengths.first([16, 15, 20, 1], in_ci=2))
 def test_forked_child_continues_the_read_of_its_parent(fs, run_program, chunks_before):

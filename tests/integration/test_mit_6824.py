@@ -148,8 +148,7 @@ def sequential(source: Path, books: dict[str, str], whole: bool = False) -> list
 # Comparison with a sequential run ----------------------------------------------------------------
 
 
-@pytest.mark.max_cases(slow=1)
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     "source",
     [ROOT / "examples" / "wordcount.py", LABORATORY / "indexer.py", LABORATORY / "partition.py"],

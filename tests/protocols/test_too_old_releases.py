@@ -27,6 +27,7 @@ def test_node_refuses_a_client_that_is_too_old(old, tmp_path):
         assert_refused(old.run(tmp_path, "dynamo", "get", "colour"), old)
 
 
+@pytest.mark.long
 def test_cluster_that_is_too_old_is_refused_until_it_is_upgraded_with_a_stop(old, tmp_path):
     write_config(tmp_path, nodes=1, workers=0)
     (tmp_path / "value").write_text("green")

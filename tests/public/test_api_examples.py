@@ -19,6 +19,7 @@ from tests.public.documented import API_MODULES
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.parametrize("name", API_MODULES)
 def test_api_docstring_examples_pass(name, common_cluster, monkeypatch):
     monkeypatch.chdir(common_cluster.path.parent)

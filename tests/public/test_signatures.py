@@ -83,7 +83,7 @@ def test_annotations_import_no_optional_library():
         assert not {"pandas", "pyarrow"} & imported.keys()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_jedi_completes_the_common_options(tmp_path, monkeypatch):
     jedi = pytest.importorskip("jedi")
     monkeypatch.setattr(jedi.settings, "cache_directory", str(tmp_path))

@@ -278,7 +278,7 @@ def await_signals(*names):
     wait_until(lambda: heard.exists() and heard.read_text().split() == [*names], f"{names}")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_member_forwards_signals_to_the_command_and_servers_survive_sigint(start):
     Path("job.py").write_text(LISTENING)
     member = start("exec python job.py")
@@ -323,6 +323,7 @@ Dataset.range(1).count_by(str).map(lambda _: 1 / 0).write("out", reuse=True, max
 """
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "options",
     [pytest.param([], marks=pytest.mark.slow), pytest.param(["--keep=k"], marks=pytest.mark.long)],
@@ -367,7 +368,7 @@ def large_host(tmp_path, monkeypatch):
         monkeypatch.setenv(f"SLURM_{name}", str(value))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_large_host_runs_three_local_nodes_whose_work_a_small_host_reuses(
     large_host, start, monkeypatch, capfd
 ):

@@ -73,6 +73,7 @@ def test_up_creates_no_key_for_a_cluster_on_several_hosts(ini: Path) -> None:
     assert not Path("keys").exists()
 
 
+@pytest.mark.long
 @pytest.mark.systems
 @pytest.mark.spawns
 @pytest.mark.parametrize("remedy", ["keys init --rolling", TRUSTED])

@@ -109,7 +109,7 @@ def test_keys_add_leaves_no_key_file_if_the_store_is_unreachable(
 # Users' keys and roles ---------------------------------------------------------------------------
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_user_with_a_private_key_file_can_connect_from_another_machine(
     elsewhere: ClusterConfig,
 ) -> None:
@@ -218,7 +218,7 @@ def test_key_variable_is_used_even_if_cluster_ini_has_no_keys_setting(
         assert len(cluster.workers()) == 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_cluster_without_keys_on_this_machine_ignores_the_key_variable(
     elsewhere: ClusterConfig,
 ) -> None:

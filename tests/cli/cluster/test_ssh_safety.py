@@ -150,7 +150,7 @@ def test_ui_key_is_copied_to_the_host_of_the_dashboard_only(tmp_path, server):
 # Folders -----------------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_up_over_ssh_refuses_an_empty_twin_and_names_the_real_folder(tmp_path, server):
     section = re.sub(r"folder = .*\n", "", server.section(A, tmp_path))
     first = write_cluster(tmp_path / "first", [A], section)

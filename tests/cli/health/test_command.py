@@ -173,6 +173,7 @@ def test_draining_is_a_problem_only_if_no_worker_is_left(config):
         done(mapreduce("drain", worker, "--undo", *at))
 
 
+@pytest.mark.long
 def test_answers_that_miss_the_time_limit_count_as_missing(config, monkeypatch):
     monkeypatch.setattr(observation, "LIMIT_S", 0.2)
     servers = ("n1", "n2", "n3", "m1", "m2", "m3")

@@ -59,7 +59,7 @@ def place(mapreduce: Call) -> Iterator[OnTheCluster]:
     done(mapreduce("rm", "words*", "--yes", "--output"))
 
 
-@pytest.mark.max_cases(slow=2)
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("name", CHANGES)
 def test_results_are_not_saved_after_a_file_has_changed_during_the_run(
     place: OnTheCluster, tmp_path: Path, name: str
@@ -71,6 +71,7 @@ def test_results_are_not_saved_after_a_file_has_changed_during_the_run(
     assert job.run("--reuse").tasks == [0, 0]
 
 
+@pytest.mark.long
 def test_failed_run_keeps_its_work_if_the_files_that_it_mentions_are_unchanged(
     place: OnTheCluster, tmp_path: Path
 ) -> None:
@@ -80,6 +81,7 @@ def test_failed_run_keeps_its_work_if_the_files_that_it_mentions_are_unchanged(
     assert job.run("--reuse").tasks == [1, 0]
 
 
+@pytest.mark.long
 class TestRows(Rows):
     def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
         """Parametrize the inherited tests by the kind of job source.
@@ -121,6 +123,7 @@ def last_tasks(mapreduce: Call) -> list[int]:
     return RunResult({"steps": steps}, {}).tasks
 
 
+@pytest.mark.long
 def test_failed_job_prints_a_resume_command_whose_dry_run_predicts_the_tasks(
     words: Project, mapreduce: Call, config: ClusterConfig
 ) -> None:
@@ -147,6 +150,7 @@ def test_failed_job_prints_a_resume_command_whose_dry_run_predicts_the_tasks(
     failed(mapreduce("status", "words2"), 2, "no job 'words2'")
 
 
+@pytest.mark.long
 def test_reuse_despite_changes_does_not_apply_to_later_updates(
     words: Project, mapreduce: Call
 ) -> None:
@@ -158,6 +162,7 @@ def test_reuse_despite_changes_does_not_apply_to_later_updates(
     assert last_tasks(mapreduce) == NONE
 
 
+@pytest.mark.long
 def test_a_part_that_was_overwritten_with_the_same_checksum_is_written_again(
     words: Project, config: ClusterConfig
 ) -> None:

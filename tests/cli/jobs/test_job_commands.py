@@ -491,6 +491,7 @@ def beside(tmp_path: Path) -> Path:
     return tmp_path / "beside"
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("source", ["job.py", "whole.py"])
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_modules_beside_a_job_file_are_available_to_tasks(
@@ -514,6 +515,7 @@ def test_modules_beside_a_job_file_are_sent_to_the_cluster(mapreduce: Call, besi
     assert done(mapreduce("output", "beside")).stdout == "be\t4\nto\t4\n"
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize(
     "source",
     [

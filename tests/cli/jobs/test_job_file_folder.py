@@ -25,6 +25,7 @@ job = Job("folders", mapper=mapper)
 """
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize(
     ("folder", "runner", "name"),
     [

@@ -40,6 +40,7 @@ def test_jobs_are_selected_by_all_given_labels(mapreduce, config):
         done(mapreduce("rm", "labelled", action, "--output", "--yes"))
 
 
+@pytest.mark.long
 def test_changing_labels_does_not_prevent_task_reuse(tmp_path):
     (tmp_path / "in").write_text("to be\n")
     for day in numpy.array(["monday", "tuesday"]):
@@ -67,6 +68,7 @@ def test_job_with_invalid_labels_raises_an_error_with_the_reason(labels, says):
         Job("wc", labels=labels)
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     ("label", "says"), [("team", "KEY=VALUE"), ("=x", "'=x' is not"), ("a b=c", "not a valid key")]
 )

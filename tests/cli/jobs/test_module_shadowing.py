@@ -57,6 +57,7 @@ def mapreduce(folder: Path, *arguments: str, first: str = "") -> str:
     return ended.stdout
 
 
+@pytest.mark.long
 def test_a_job_file_called_mapreduce_runs_beside_files_named_as_modules(folder: Path) -> None:
     mapreduce(folder, "run", "mapreduce.py", "in.txt", "-o", "out", "--reducers", "0")
     assert (folder / "out" / "part-00000").read_text() == "to\t2\nbe\t2\nor\t2\n"
@@ -78,6 +79,7 @@ def test_servers_start_where_files_are_named_as_modules(folder: Path) -> None:
         mapreduce(folder, "down")
 
 
+@pytest.mark.long
 def test_tasks_start_although_sys_path_begins_with_a_folder_of_shadowing_files(
     folder: Path,
 ) -> None:

@@ -32,6 +32,7 @@ def delete_folder(store, folder):
         files.remove(store, path)
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("reducers", [2, PARTS_LIMIT + 1])
 def test_an_incomplete_output_is_not_printed(mapreduce, cluster, tmp_path, capsys, reducers):
     name, folder, copy = f"of{reducers}", f"/out/of{reducers}", tmp_path / "copy"
@@ -55,6 +56,7 @@ def test_an_incomplete_output_is_not_printed(mapreduce, cluster, tmp_path, capsy
         delete_folder(cluster.store, folder)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("append", [False, True])
 def test_result_with_many_parts_raises_only_if_a_main_part_is_lost(cluster, append):
     table = f"/out/many-{append}"
@@ -124,6 +126,7 @@ WRITTEN = {
 }
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("name", WRITTEN)
 def test_missing_files_reports_a_deleted_part_but_not_an_intact_output(cluster, name):
     rows = [{"odd": n % 2, "value": value} for n, value in enumerate([None, 1, 2.5])]

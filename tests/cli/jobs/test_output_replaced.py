@@ -55,6 +55,7 @@ def expected(value):
     return [(key, value) for key in KEYS]
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("write", ["{}/out", "local://{}/out"], indirect=True)
 def test_reading_fails_if_files_are_replaced(write):
     pairs = iter(write("old"))
@@ -65,6 +66,7 @@ def test_reading_fails_if_files_are_replaced(write):
     assert set(seen) < set(expected("old"))
 
 
+@pytest.mark.long
 def test_reading_from_the_store_finishes_the_old_output(write_to_store):
     old = "old" * 1000  # too large to be stored inline in the file's manifest
     pairs = iter(write_to_store(old))
@@ -73,6 +75,7 @@ def test_reading_from_the_store_finishes_the_old_output(write_to_store):
     assert sorted([first, *pairs]) == expected(old)
 
 
+@pytest.mark.max_cases(slow=2)
 def test_appending_does_not_disturb_a_reader(write, capsys):
     pairs = iter(write("old"))
     first = next(pairs)
@@ -81,6 +84,7 @@ def test_appending_does_not_disturb_a_reader(write, capsys):
     assert "warning" not in capsys.readouterr().err
 
 
+@pytest.mark.max_cases(slow=1)
 def test_results_keep_their_own_rows_after_appends(write, capsys):
     results = {"old": write("old"), **{day: write(day, append=True) for day in ("mon", "tue")}}
     for value, result in results.items():
@@ -88,6 +92,7 @@ def test_results_keep_their_own_rows_after_appends(write, capsys):
     assert "warning" not in capsys.readouterr().err
 
 
+@pytest.mark.long
 def test_output_command_prints_one_state_if_appends_overlap_every_listing(
     write_to_store, mapreduce, monkeypatch
 ):
@@ -106,6 +111,7 @@ def test_output_command_prints_one_state_if_appends_overlap_every_listing(
     assert printed.stderr == done(mapreduce("output", results[1].summary["job"])).stderr == ""
 
 
+@pytest.mark.max_cases(slow=1)
 def test_commit_while_pinning_gives_the_whole_new_output_and_a_warning(write, monkeypatch, capsys):
     result = write("old")
     after_first_call(monkeypatch, snapshots, "pin", lambda: write("new", reducers=3))
@@ -113,6 +119,7 @@ def test_commit_while_pinning_gives_the_whole_new_output_and_a_warning(write, mo
     assert capsys.readouterr().err.count("warning: another run has written") == 1
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("options", [(), ("--merged",)])
 def test_output_command_prints_only_the_old_run_during_an_overwrite(
     write_to_store, mapreduce, monkeypatch, options
@@ -132,6 +139,7 @@ def test_download_notices_a_commit_with_the_same_names(
         plan_downloads(cluster.store, folder, tmp_path)
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("options", [{"reducers": 1}, {"total_order": True}])
 def test_merged_output_of_a_table_is_sorted(write_to_store, mapreduce, options):
     first = write_to_store("monday", overwrite=True, **options)
@@ -141,6 +149,7 @@ def test_merged_output_of_a_table_is_sorted(write_to_store, mapreduce, options):
         assert printed.split()[::2] == sorted(KEYS * 2)
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("count", [1, 2])
 def test_concatenating_parquet_files_gives_a_warning(cluster, mapreduce, tmp_path, count):
     rows = Dataset.from_items([{"key": key} for key in KEYS])

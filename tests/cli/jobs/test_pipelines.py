@@ -82,6 +82,7 @@ def rows_in(folder: str, format: str) -> dict[str, int]:
     return {row["word"]: row["size"] for row in rows.to_pylist()}
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_pipeline_uses_the_input_and_output_from_the_command_line(runner: str) -> None:
     run(f"words.py hamlet -o out --runner {runner}")
@@ -134,6 +135,7 @@ def test_join_broadcasts_command_line_inputs_only_if_they_are_small(
     assert (lines_in("out"), reduce_tasks("out")) == (MARKED, expected)
 
 
+@pytest.mark.long
 def test_submit_uploads_inputs_named_in_the_job_file_and_broadcasts_a_small_input(
     mapreduce: Call,
 ) -> None:
@@ -187,6 +189,7 @@ def test_a_submitted_pipeline_writes_partition_folders(mapreduce: Call) -> None:
     assert "dynamo get -r /out/rows" in mapreduce("output", "rows").output
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize(
     "code", [["words.py"], ["--mapper", "awk '{for (n = 1; n <= NF; n++) print $n \"\\t\" 1}'"]]
 )

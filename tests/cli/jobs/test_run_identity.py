@@ -41,6 +41,7 @@ def press_ctrl_c():
     raise KeyboardInterrupt
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("mistake", [("--gpus", 60), ("--input", "/absent"), ("-o", "/texts")])
 def test_refused_submission_replaces_nothing(mapreduce, cluster, mistake):
     done(submit(mapreduce, "kept", "--replace"))
@@ -72,6 +73,7 @@ def test_submit_fails_if_its_job_was_replaced(mapreduce, cluster, monkeypatch, t
     assert not list(tmp_path.iterdir())
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("name", ["fetcher", "other"])
 def test_fetch_refuses_the_output_of_a_later_run(mapreduce, monkeypatch, tmp_path, name):
     options = "--replace", "--overwrite", "-o", "/out/contested"
@@ -94,6 +96,7 @@ def test_fetch_keeps_a_file_that_appears_meanwhile(
     assert (tmp_path / "_SUCCESS").exists() == (exit_code == 0)
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("error", [DynamoError, KeyboardInterrupt])
 def test_run_neither_awaits_nor_kills_a_later_run(cluster, monkeypatch, error):
     def interfere():

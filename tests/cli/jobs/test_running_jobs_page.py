@@ -134,6 +134,7 @@ def test_rm_asks_for_confirmation_for_two_job_names_but_not_for_one(
         assert done(mapreduce("rm", name)).stdout == f"job {name} was removed\n"
 
 
+@pytest.mark.long
 def test_history_and_logs_report_nothing_for_a_job_that_never_ran(
     patient: str, mapreduce: Call
 ) -> None:

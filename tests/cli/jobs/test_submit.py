@@ -59,7 +59,7 @@ def counts(folder: Path) -> dict[str, int]:
     return {word: int(count) for word, count in (line.split("\t") for line in lines)}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_resubmitted_job_uses_the_fixed_code_and_uploads_only_changed_inputs(
     folder: Path, mapreduce: Call
 ) -> None:

@@ -37,6 +37,7 @@ def quotient():
     return int(Path("out/part-00000").read_text().split()[1])
 
 
+@pytest.mark.long
 def test_failed_job_keeps_the_previous_output_at_a_url(submit, mapreduce, tmp_path):
     options = "-o", f"local://{tmp_path}/out"
     done(submit(2, *options))

@@ -46,6 +46,7 @@ def test_profile_option_is_refused_for_executables(mapreduce: Call, source: Path
     assert not source.with_name("o").exists()
 
 
+@pytest.mark.long
 def test_cluster_records_the_profile_and_the_usage_of_failed_attempts_too(
     mapreduce: Call, source: Path
 ) -> None:

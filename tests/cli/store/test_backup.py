@@ -111,6 +111,7 @@ class Load:
             self.acknowledged[key] = number
 
 
+@pytest.mark.long
 def test_restore_needs_a_number_if_the_folder_has_backups_of_several_clusters(tmp_path):
     config = write_config(tmp_path, nodes=1, workers=0)
     backups = tmp_path / "backups"
@@ -170,6 +171,7 @@ def test_a_backup_under_load_restores_into_another_cluster_and_compares_equal(ol
     assert (tmp_path / "backups").stat().st_mode & 0o077 == 0
 
 
+@pytest.mark.long
 def test_restore_overwrites_existing_keys_only_with_the_overwrite_option(old, new, tmp_path):
     old.store.multi_put({"asked:a": b"old", "asked:b": b"old"})
     new.store.multi_put({"asked:b": b"new", "asked:c": b"new"})

@@ -142,6 +142,7 @@ def test_plan_warns_if_too_few_members_remain_for_all_replicas(cluster: Growing)
     assert "3 members, let the nodes leave one at a time" in cluster.call("leave", "n3").output
 
 
+@pytest.mark.max_cases(slow=6)
 @pytest.mark.parametrize(
     ("arguments", "code", "complaint"),
     [
@@ -224,6 +225,7 @@ def test_clearing_a_plan_prints_json(cluster: Growing) -> None:
 # Nodes that are not allowed to join --------------------------------------------------------------
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize(
     ("partitions", "complaint"),
     [

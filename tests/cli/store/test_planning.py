@@ -37,6 +37,7 @@ def values(client, keys, **options):
     return {key: reading.value for key, reading in found.items()}
 
 
+@pytest.mark.long
 def test_new_zones_and_capacities_cause_a_warning_and_move_data_only_on_commit(start):
     cluster = start(nodes=4)
     before = cluster.found("ring")["preference_lists"]
@@ -65,6 +66,7 @@ def test_new_zones_and_capacities_cause_a_warning_and_move_data_only_on_commit(s
     assert cluster.found("plan")["changes"] == []
 
 
+@pytest.mark.long
 def test_replicas_grow_with_the_nodes_and_shrink_on_request_while_a_client_writes(start):
     cluster = start(nodes=1)
     with Client(list(cluster.config.node_addresses.values())) as client, Writer(client) as writer:

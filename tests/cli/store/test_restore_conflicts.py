@@ -61,6 +61,7 @@ def output(store):
     return {path.removeprefix("/out/"): data for path, data in contents(store, "/out/").items()}
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(("old", "new"), RUNS.values(), ids=RUNS)
 def test_runs_with_equal_markers_are_kept_or_replaced_whole(store, prepare, restore, old, new):
     prepare(old, new)
@@ -71,6 +72,7 @@ def test_runs_with_equal_markers_are_kept_or_replaced_whole(store, prepare, rest
     assert output(store) == old | MARKER
 
 
+@pytest.mark.max_cases(slow=4)
 @pytest.mark.parametrize(("old", "new"), RUNS.values(), ids=RUNS)
 def test_interrupted_overwrite_continues(store, prepare, restore, monkeypatch, old, new):
     prepare(old, new)

@@ -218,6 +218,7 @@ def test_names_and_long_values_are_shown_as_they_are(cluster: Cluster, page: Pag
             assert element.evaluate("element => element.scrollWidth <= element.clientWidth")
 
 
+@pytest.mark.long
 def test_long_listing_leads_back_to_its_earlier_pages(cluster: Cluster, page: Page) -> None:
     cluster.store.multi_put({f"a&b {number:03d}": b"" for number in range(250)})
     page.goto("/data?at=a%26b")
@@ -228,6 +229,7 @@ def test_long_listing_leads_back_to_its_earlier_pages(cluster: Cluster, page: Pa
         check_fits(page)
 
 
+@pytest.mark.long
 def test_focus_stays_on_a_job_while_other_jobs_come_and_go(
     config: ClusterConfig, cluster: Cluster, page: Page
 ) -> None:

@@ -9,6 +9,7 @@ from mapreduce.features.report.record import of_reply
 pandas = pytest.importorskip("pandas")
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("output_format", "item", "row"),

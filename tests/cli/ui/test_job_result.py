@@ -36,7 +36,7 @@ def words(result: Result) -> list[str]:
     return [row[0] for row in result.preview.rows[1:]]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_replaced_or_deleted_output_has_the_message_of_the_command(cluster, mapreduce):
     first = write(cluster, "first", "/out/replaced")
     assert words(job_result.read(cluster.store, first)) == ["first"]
@@ -54,6 +54,7 @@ def test_replaced_or_deleted_output_has_the_message_of_the_command(cluster, mapr
     assert deleted.warning in mapreduce("output", second.name).stderr
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("append", [False, True])
 def test_every_reader_is_warned_of_a_part_that_a_user_replaced(cluster, mapreduce, capsys, append):
@@ -86,6 +87,7 @@ def test_each_job_that_wrote_to_a_table_shows_its_own_records(cluster, config):
         assert list(eval(code, {"mapreduce": package, "pandas": pandas})["word"]) == [word]
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("output", "options", "path"),

@@ -233,6 +233,7 @@ def test_restored_file_copies_share_chunks_and_survive_deleting_the_original(fol
     }
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("path", ["/days/0", "/days/2"])
 @pytest.mark.parametrize("is_file", [True, False])

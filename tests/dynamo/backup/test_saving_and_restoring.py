@@ -150,6 +150,7 @@ def test_value_that_expired_after_the_backup_is_not_restored(folder):
     assert restored(folder) == {"long": (b"2",)}
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("prefixes", [["/random/"], ["key:07", "cart"], ["key:1499"], ["/"], ["ü"]])
 def test_a_prefix_restores_exactly_its_keys(full, folder, prefixes):
     back_up(full, folder)
@@ -260,6 +261,7 @@ def test_drop_deletes_nothing_if_the_backup_records_are_missing(full, folder):
 # Interruptions and damage ------------------------------------------------------------------------
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("error", [OSError, KeyboardInterrupt])
 def test_interrupted_backup_cannot_be_restored_but_can_be_resumed(full, folder, error):
     with pytest.raises(error):
@@ -371,6 +373,7 @@ def test_nothing_is_dropped_while_a_kept_backup_is_unreadable(full, folder):
     assert restored(folder, 1) == contents(full)
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("path", ["/random/5000", "/books/long.txt"])
 def test_file_with_a_lost_chunk_fails_a_backup_and_is_fixed_by_a_restore(full, tmp_path, path):
     before = contents(full)

@@ -63,6 +63,7 @@ def replace_current(folder: Path) -> None:
     (folder / "CURRENT").write_bytes(b"MANIFEST-009999\n")
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "damage",

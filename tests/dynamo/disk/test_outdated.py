@@ -37,6 +37,7 @@ def overwrite(folder, offset, data):
         file.write(data)
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("size_bytes", SIZES.values(), ids=SIZES)
 @pytest.mark.parametrize("filler", [bytes, random.Random(1).randbytes], ids=["zeros", "garbage"])
 def test_torn_end_of_the_log_is_not_a_loss(engine, tmp_path, size_bytes, filler):
@@ -47,6 +48,7 @@ def test_torn_end_of_the_log_is_not_a_loss(engine, tmp_path, size_bytes, filler)
         assert disk.get(b"18") and not disk.get(b"19")
 
 
+@pytest.mark.max_cases(slow=1)
 def test_last_write_may_be_torn_in_its_middle(engine, tmp_path):
     folder = crashed(engine, tmp_path, SIZES["several blocks"])
     overwrite(folder, -2 * torn_logs.BLOCK_BYTES, bytes(4096))
@@ -54,6 +56,7 @@ def test_last_write_may_be_torn_in_its_middle(engine, tmp_path):
         assert not disk.is_outdated
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("size_bytes", SIZES.values(), ids=SIZES)
 @pytest.mark.parametrize("write", [0, 18])
 def test_damage_before_an_intact_write_makes_the_database_outdated(
@@ -67,6 +70,7 @@ def test_damage_before_an_intact_write_makes_the_database_outdated(
             assert disk.is_outdated and disk.needs_rebuild
 
 
+@pytest.mark.max_cases(slow=1)
 def test_flipped_bit_in_the_type_of_a_fragment_does_not_hang_the_engine(engine, tmp_path):
     folder = crashed(engine, tmp_path, SIZES["several blocks"])
     overwrite(folder, 6, b"\x06")  # was 2; RocksDB takes 6 for a part of a recycled log

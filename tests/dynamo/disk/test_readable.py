@@ -64,6 +64,7 @@ def can_get(disk, key):
         return False
 
 
+@pytest.mark.max_cases(slow=5)
 @pytest.mark.parametrize("name", ENGINES)
 @pytest.mark.parametrize(
     "corrupt", [[1500], [2999], [700, 1500, 2300], range(1100, 1900, 45), range(1500, 1600)]

@@ -107,6 +107,7 @@ DISCARDING = [
 ]
 
 
+@pytest.mark.max_cases(slow=54)
 @pytest.mark.slow
 @pytest.mark.parametrize("end", PUBLISHING + DISCARDING)
 @pytest.mark.parametrize(("mode", "new"), [("wb", b"new"), ("wt", "new")])

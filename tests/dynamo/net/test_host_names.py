@@ -75,6 +75,7 @@ def test_node_refuses_a_request_addressed_to_another_node(cluster):
         in_hub(exchange)
 
 
+@pytest.mark.long
 @pytest.mark.faults
 def test_nodes_and_a_new_client_recover_from_swapped_addresses(tmp_path, monkeypatch):
     monkeypatch.setattr(ring_refresh, "REFRESH_S", 0.1)

@@ -118,6 +118,7 @@ def test_presigned_url_allows_only_the_signed_request_until_it_expires(cluster, 
     assert cluster.send("GET", target("get_object", 0))[0] == 403
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     "wrong",
     [
@@ -224,6 +225,7 @@ def test_status_and_metrics_include_the_gateways(cluster, bucket):
     assert all(metric.name in text for metric in METRICS)
 
 
+@pytest.mark.long
 def test_server_key_rotation_revokes_all_s3_credentials(tmp_path):
     with running(one_node(tmp_path, "keys = keys")):
         cluster = Gateways(load(tmp_path / "cluster.ini"))
@@ -258,6 +260,7 @@ def test_keyless_gateway_accepts_any_credentials_but_no_foreign_host_header(tmp_
             assert gateway.wait(DEADLINE_S) == 0
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     ("settings", "section", "error"),
     [

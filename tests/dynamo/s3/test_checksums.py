@@ -30,6 +30,7 @@ def stored_checksums(s3, bucket, key, **options):
 
 
 # boto3 sends the checksum in a header over HTTP, and in the trailer over HTTPS.
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("gateway", ["plain", "tls"])
 def test_checksum_is_returned_only_on_request_and_for_the_whole_object(cluster, bucket, gateway):
     at = {"Bucket": bucket, "Key": "a"}
@@ -66,7 +67,7 @@ def test_copy_keeps_the_source_checksum_unless_another_is_requested(s3, bucket):
         s3.copy_object(Bucket=bucket, Key="b", CopySource=f"{bucket}/a", ChecksumAlgorithm="X")
 
 
-@pytest.mark.max_cases(slow=2)
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("is_sent", [False, True])
 @pytest.mark.parametrize("kind", ["COMPOSITE", "FULL_OBJECT"])
 def test_multipart_checksum_is_derived_from_the_parts(s3, bucket, kind, is_sent):

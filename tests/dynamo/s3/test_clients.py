@@ -166,6 +166,7 @@ def test_rclone_sync_mirrors_a_local_folder(run, s3, bucket, tmp_path):
     assert read(s3, bucket, "large") == LARGE
 
 
+@pytest.mark.long
 def test_rclone_and_aws_cli_work_with_bucket_scoped_credentials(cluster, s3, bucket, tmp_path):
     run = runner(cluster, "plain", "mirror", "--bucket", "mirrored", "--role", "user")
     aws = partial(run, aws_of_version_2(), "--endpoint-url", cluster.url(), "s3")

@@ -34,6 +34,7 @@ def send(gateways, method, target, headers=()):
     return gateways.send(method, target, gateways.signed(method, target, headers=headers)[0])
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.parametrize(
     "route", [one for one in ROUTES if one.name != "ListBuckets"], ids=lambda route: route.name
 )
@@ -104,6 +105,7 @@ def refusal(config, line):
     return result.output
 
 
+@pytest.mark.max_cases(slow=9)
 @pytest.mark.parametrize(
     ("line", "said"),
     [

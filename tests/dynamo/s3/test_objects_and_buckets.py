@@ -47,6 +47,7 @@ def chunks(store, path):
     return files.stat(store, path).chunk_keys
 
 
+@pytest.mark.long
 def test_top_level_folder_is_a_bucket_that_survives_deleting_its_last_key(s3, store):
     files.write(store, "/Of_a_job/out/part", io.BytesIO(b"x" * 1000))
     assert "Of_a_job" in [one["Name"] for one in s3.list_buckets()["Buckets"]]
@@ -68,6 +69,7 @@ def test_object_metadata_survives_a_move_in_the_store(s3, store, bucket):
     assert (got["ContentType"], got["Body"].read()) == ("text/plain", b"text")
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     "key", ["a//b", "/a", "./a", "a/../b", "file/a", "folder", "a/.s3-folder", ".s3-uploads/a"]
 )
@@ -89,6 +91,7 @@ def test_folder_marker_must_be_empty(s3, bucket):
     assert (keys_in(s3, bucket), read(s3, bucket, "a/")) == (["a/"], b"")
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.parametrize(
     ("call", "options"),
     [
@@ -275,6 +278,7 @@ def test_each_crc_algorithm_gives_its_standard_check_value(name, value):
     assert checksums.compute(checksums.PREFIX + name, [b"1234", b"", b"56789"]) == expected
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("is_hidden", [False, True])
 def test_hide_s3_option_hides_folder_markers_and_pending_uploads(
     cluster, s3, store, bucket, tmp_path, is_hidden
@@ -317,6 +321,7 @@ def test_form_uploads_and_cors_preflights_are_not_implemented(s3, bucket):
         assert urllib3.request(method, url, headers=headers, body=b"").status == 501
 
 
+@pytest.mark.long
 def test_job_can_replace_its_output_through_the_gateway(cluster, s3, bucket, monkeypatch):
     options = {"key": cluster.ann[0], "secret": cluster.ann[1], "endpoint_url": cluster.url()}
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")

@@ -90,6 +90,7 @@ def test_concurrent_writes_all_succeed_while_the_etag_still_matches(s3, bucket):
         }
 
 
+@pytest.mark.long
 def test_conditional_writes_obey_roles_folder_rules_and_quotas(cluster, s3, store, bucket):
     path, etag = f"/{bucket}/a", put(s3, bucket, b"ann's")
     version = store.get_current(path).version

@@ -69,6 +69,7 @@ def unpacked_sdist(packages: Path, folder: Path) -> Path:
     return source
 
 
+@pytest.mark.long
 def test_wheel_and_sdist_contain_code_and_manual_as_regular_files(packages: Path) -> None:
     (wheel,) = packages.glob("*.whl")
     (sdist,) = packages.glob("*.tar.gz")

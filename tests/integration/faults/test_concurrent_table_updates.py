@@ -49,6 +49,7 @@ def test_local_table_stays_consistent_under_concurrent_and_killed_updates(
     assert any(one.outcome == "killed" for one in history)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", lengths.first(range(5), in_ci=1))
 def test_cluster_table_stays_consistent_when_leader_is_killed_during_a_commit(seed, tmp_path):
     with JobCluster(tmp_path) as servers, Cluster(servers.config.path) as cluster:

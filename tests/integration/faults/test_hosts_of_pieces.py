@@ -86,8 +86,8 @@ FAULTS = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.faults
-@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("stage", ["reduce", "map"])
 @pytest.mark.parametrize("fault", FAULTS)
 def test_job_has_the_right_output_despite_a_fault_that_never_ends(network, tmp_path, fault, stage):
@@ -179,6 +179,7 @@ def test_worker_that_has_joined_runs_a_job_with_or_without_a_node_on_its_host(
                 guest.terminate()
 
 
+@pytest.mark.long
 @pytest.mark.faults
 def test_output_and_pieces_have_a_copy_on_the_host_of_their_task(network, tmp_path):
     with ClusterOnHosts(tmp_path, network, masters=1, hosts=HOSTS) as cluster:

@@ -91,8 +91,8 @@ CASES = [
 ]
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.guarantee("a worker or the leading master dies")
-@pytest.mark.max_cases(slow=3)
 @pytest.mark.slow
 @pytest.mark.parametrize(("kind", "phase"), CASES)
 def test_job_output_is_unchanged_when_a_server_is_killed_in_any_phase(
@@ -179,6 +179,7 @@ def traces_on_disk(cluster: JobCluster, name: str, run: str) -> list[bytes]:
         return [key for key, _ in disk.outlines(b"", b"z") if prefix in key and pending not in key]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("end", lengths.first(["killed", "succeeded", "failed"], in_ci=1))
 def test_shuffle_pieces_leave_all_disks_if_job_ends_while_a_node_is_down(
     cluster: JobCluster, tmp_path: Path, end: str

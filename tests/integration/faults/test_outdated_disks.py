@@ -83,6 +83,7 @@ def problems():
     return json.loads(mapreduce("health", "--json").stdout)["problems"]
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.guarantee("a disk is an old copy")
 @pytest.mark.parametrize("loss", ["log", "old copy"])
 def test_deleted_value_stays_deleted_while_the_other_servers_run(start, loss, tmp_path):
@@ -146,6 +147,7 @@ def test_only_replica_starts_without_its_log(start):
     assert not outdated.MARKER.is_in(config.node("n1").data)
 
 
+@pytest.mark.long
 def test_up_leaves_the_nodes_running_for_give_up(start, monkeypatch):
     config = start(nodes=4, workers=1)
     done(mapreduce("down"))

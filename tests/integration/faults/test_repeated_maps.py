@@ -23,6 +23,7 @@ def cluster(running):
     running.restore()
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.guarantee("a map task runs again, and writes other keys")
 @pytest.mark.parametrize("takeover", ["none", "before", "after"])
 def test_reducers_never_mix_two_attempts_of_a_map_with_random_keys(cluster, tmp_path, takeover):

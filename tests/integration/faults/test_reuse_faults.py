@@ -33,6 +33,7 @@ def cluster(running: JobCluster) -> Iterator[JobCluster]:
     wait_until(lambda: not running.keys("piece:{"), "the end of all pieces")
 
 
+@pytest.mark.long
 def test_tasks_of_an_interrupted_job_are_reused_after_takeover_and_restart(
     cluster: JobCluster, tmp_path: Path
 ) -> None:

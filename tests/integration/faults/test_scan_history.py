@@ -112,6 +112,7 @@ def scan_during(fault, cluster, history, gate: Path):
         assert label in list(history.readable(key, began_at, ended_at)), key
 
 
+@pytest.mark.long
 @pytest.mark.faults
 @pytest.mark.parametrize("seed", lengths.first(range(5), in_ci=1))
 def test_scan_returns_each_key_once_with_a_value_that_a_get_could_have_returned(tmp_path, seed):

@@ -33,7 +33,7 @@ def migration():
     return namespace, job
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_only_overwrite_deletes_stale_keys(cluster, prefix):
     store = cluster.store
     store.multi_put(dict.fromkeys([f"{prefix}milk", f"{prefix}tea", prefix[:-1]], b"old"))
@@ -45,6 +45,7 @@ def test_only_overwrite_deletes_stale_keys(cluster, prefix):
     assert contents == {f"{prefix}tea": b"3", prefix[:-1]: b"old"}
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("loss", ["rejected", "skipped", None])
 def test_overwrite_keeps_keys_if_items_were_lost_before_persist(cluster, prefix, capsys, loss):
@@ -61,6 +62,7 @@ def test_overwrite_keeps_keys_if_items_were_lost_before_persist(cluster, prefix,
         stored.write(f"keys:{prefix}user", overwrite=True)
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("source", ["scan:{}", "keys:{}a"])
 def test_keys_that_were_read_before_persist_are_not_overwritten(cluster, prefix, source):

@@ -144,6 +144,7 @@ class MyMapper(Mapper):
 """
 
 
+@pytest.mark.long
 def test_dashboard_and_metrics_do_not_expose_secret_env_values(cluster, tmp_path, monkeypatch):
     def look(*expected):
         pages = "/jobs", "/jobs/talks", "/jobs/talks/runs", "/cluster"
@@ -203,6 +204,7 @@ def version_of_greet():
     return version
 
 
+@pytest.mark.long
 def test_workers_install_a_wheel_that_is_sent_with_the_job(cluster, tmp_path):
     path = wheel(tmp_path, "greet", "4.0")
     job = Job("needs", mapper=version_of_greet(), requirements=["--no-index", str(path)])

@@ -40,6 +40,7 @@ def join(cluster: JobCluster, node: str) -> None:
     wait_until(is_known, f"a ring with {node}")
 
 
+@pytest.mark.long
 def test_map_output_survives_a_node_join_for_both_takeover_and_reuse(tmp_path: Path) -> None:
     folders = [tmp_path / name for name in ("cluster", "continued", "reused")]
     for folder in folders:

@@ -58,6 +58,7 @@ def test_scan_runs_one_data_local_map_task_per_partition(cluster):
     assert result.counters["map_input_bytes"] == sum(map(len, USERS.values()))
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("name", [None, "csv", "pickle", "files", "parquet"])
 def test_scan_ignores_input_formats_and_treats_its_prefix_literally(cluster, name):
     prefixes = "a.zip", "b=1/c.csv.gz", "d*/", "e.parquet"
@@ -66,6 +67,7 @@ def test_scan_ignores_input_formats_and_treats_its_prefix_literally(cluster, nam
     assert scans.collect(cluster=cluster) == list(items.items())
 
 
+@pytest.mark.long
 def test_dataset_operations_receive_key_value_pairs_from_a_scan(cluster):
     users = Dataset.read("scan:user:")
     towns = users.count_by(lambda pair: json.loads(pair[1])["town"])
@@ -124,6 +126,7 @@ def carts(cluster):
     cluster.store.multi_delete(carts)
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("on_error", ["fail", "reject"])
 def test_key_with_different_siblings_fails_a_scan(cluster, carts, on_error):
     values = Dataset.read("scan:both:", on_error=on_error).map(dict, on_error="reject")
@@ -150,6 +153,7 @@ def test_scan_of_newest_values_drops_the_older_siblings(cluster, carts):
     assert not warnings(result)
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("kind", ["scan-siblings", "scan-newest"])
 def test_all_kinds_of_scan_follow_the_same_rules(cluster, kind):
     users = Dataset.read(f"{kind}:user:")
@@ -176,6 +180,7 @@ def test_streaming_program_receives_a_line_for_each_sibling(cluster, carts):
     assert lines == ["both:ann\tmilk", "both:ann\ttea"]
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("role", ["mapper", "reducer"])
 @pytest.mark.parametrize(("key", "value"), [("a", b"1\n2"), ("a\nb", b"1")])
 def test_streaming_program_never_receives_a_pair_as_several_lines(cluster, role, key, value):
@@ -239,6 +244,7 @@ def test_scan_of_an_internal_key_prefix_is_refused(cluster, prefix):
         run(cluster, f"scan:{prefix}")
 
 
+@pytest.mark.long
 def test_scan_results_are_never_reused_from_the_cache(cluster):
     values = Dataset.read("scan:again:").count_by(lambda pair: pair[1]).sort()
     for value in (b"1", b"2"):
@@ -259,6 +265,7 @@ def test_inline_and_local_runners_reject_scan_input(runner):
         Dataset.read("scan:user:").count(runner=runner)
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("path", ["scan:user:", "scan:user:/a.txt", "scan:u*/*.txt"])
 def test_local_path_named_like_a_scan_takes_precedence_over_the_scan(
     cluster, tmp_path, monkeypatch, path
@@ -312,6 +319,7 @@ def test_sorted_scan_keeps_split_points_stored_by_another_attempt(cluster, tmp_p
     assert Dataset.read("/points/part-00000*").count(cluster=cluster) == len(USERS)
 
 
+@pytest.mark.long
 @needs_bwrap
 def test_sandboxed_task_can_read_scan_input(tmp_path):
     options = {"settings": SETTINGS, "worker_settings": "sandbox = bwrap"}

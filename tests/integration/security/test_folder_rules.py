@@ -114,6 +114,7 @@ def team(tmp_path_factory):
         yield team
 
 
+@pytest.mark.long
 def test_a_quota_warns_then_refuses_writes_until_files_are_deleted(team):
     admin, user = team["admin"], team["other"]
     user.put("/small/a", bytes(900))
@@ -242,6 +243,7 @@ def state(store, scene):
     )
 
 
+@pytest.mark.max_cases(slow=8)
 @pytest.mark.parametrize("write", WRITES)
 def test_only_owner_writers_and_admins_change_a_folder(team, local, write):
     store, scene = team["owner"].store, new_scene(team, local)
@@ -283,6 +285,7 @@ def older_than_its_rule(team, path):
     return "/old/file"
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("origin", [uploaded, moved_in, written_by_a_job, older_than_its_rule])
 def test_other_user_cannot_change_a_protected_file_through_its_chunks(team, origin):
     path = f"/lab/{origin.__name__}"
@@ -405,6 +408,7 @@ def test_file_listings_show_the_user_who_wrote_each_file(team):
     assert {entry["writer"] for entry in owner.json("ls", "/who/out/")} == {"writer"}
 
 
+@pytest.mark.max_cases(slow=5)
 @pytest.mark.parametrize(
     ("name", "words", "message"),
     [

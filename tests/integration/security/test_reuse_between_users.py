@@ -139,6 +139,7 @@ def overwrite(store, values):
     return {key: reading.value for key, reading in before.items()}
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     "kind", ["chunk", "chunk and digest", "chunk, no digest", "manifest", "key"]
 )
@@ -186,6 +187,7 @@ def test_record_in_a_temporarily_changed_chunk_is_not_cached_as_skipped(ann, eve
     assert contents(ann.run(job, path)) == [TEXT]
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("kind", ["chunk", "order"])
 def test_changed_intermediate_data_fails_the_job_and_is_not_cached(ann, eve, gate, tmp_path, kind):
     wait = gate.waiting()
@@ -264,6 +266,7 @@ def test_reading_a_replaced_url_input_fails_before_returning_any_data(ann, eve):
         next(source.read(part, 0, part.stop))
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.usefixtures("as_ann")
 @pytest.mark.parametrize(("chain", "count"), [("", 1), ("simplecache::", 0)])
 def test_tasks_are_reused_for_plain_urls_but_not_for_chained_urls(ann, chain, count):

@@ -131,7 +131,7 @@ def refusal(url, cluster):
     return str(raised.value)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.spawns
 def test_remedies_of_the_refusal_work(common_cluster, tmp_path, monkeypatch):
     (tmp_path / "a.txt").write_text("hello\n")

@@ -82,6 +82,7 @@ def read_in_a_job(user, path, input_format="pickle"):
     return sorted(user.submit(job, path).results())
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize(
     ("name", "output_format", "merged"),
     [("parts", "pickle", False), ("one", "pickle", True), ("small", "pickle:compress=gzip", False)],
@@ -160,6 +161,7 @@ def test_output_without_digests_is_untrusted_even_for_its_owner(cluster, ann, ev
     assert sorted(ann.job("older").results(trust=True)) == OBJECTS
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("change", ["none", "added", "chunks"])
 def test_job_fails_if_another_user_changes_its_intermediate_data(ann, eve, tmp_path, change):
     class Held(Mapper):
@@ -188,6 +190,7 @@ def test_job_fails_if_another_user_changes_its_intermediate_data(ann, eve, tmp_p
             handle.results()
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize(
     ("change", "says"),
     [("none", ""), ("first step", "was changed after"), ("file", "only as plain data")],
@@ -227,6 +230,7 @@ def change_in_place(store, path):
     store.put(path, msgspec.msgpack.encode(changed))
 
 
+@pytest.mark.long
 @needs_bwrap
 def test_sandboxed_tasks_reject_untrusted_and_tampered_pickles(tmp_path):
     with (
@@ -273,6 +277,7 @@ def read_outside(runner, url, input_format="pickle"):
     return sorted(Job("read", mapper=Mapper, input_format=input_format).run(url, runner=runner))
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.usefixtures("as_ann")
 def test_every_runner_rejects_untrusted_and_tampered_pickle_input(cluster, ann, eve, runner):
     result = objects_of(ann, runner, reducers=1)
@@ -299,6 +304,7 @@ def test_uploaded_pickles_are_untrusted_under_every_url_form(eve, url):
     assert read_outside("inline", url.format("objects"), "pickle:trust=yes") == OBJECTS
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("settings", ["", SETTING], ids=["no keys", "one person"])
 def test_uploaded_pickles_are_trusted_on_a_single_user_cluster(tmp_path, monkeypatch, settings):
     with started(tmp_path, settings) as cluster:
@@ -309,6 +315,7 @@ def test_uploaded_pickles_are_trusted_on_a_single_user_cluster(tmp_path, monkeyp
         assert read_outside("inline", f"dynamo://{cluster.nodes[0]}/objects") == OBJECTS
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.parametrize("merged", [False, True])
 @pytest.mark.usefixtures("as_ann")
 def test_every_runner_detects_a_tampered_result(eve, runner, merged):
@@ -402,6 +409,7 @@ def test_reuse_cache_is_private_to_each_user(cluster, ann, eve):
     assert [reused(user) for user in (eve, ann)] == [True, False]
 
 
+@pytest.mark.long
 @needs_bwrap
 def test_sandboxed_reducers_reuse_map_output_of_an_earlier_run(tmp_path):
     class Bulky(Mapper):

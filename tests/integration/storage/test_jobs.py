@@ -74,7 +74,6 @@ def template(tmp_path_factory):
 
 
 ALL = Sample(1)
-EACH_CALL = Sample(1, lengths=(1,))
 
 
 def cases(kinds, works, *, local, others):
@@ -88,7 +87,7 @@ def cases(kinds, works, *, local, others):
         samples = {"all": (ALL, pytest.mark.long)}
         if kind == "local":
             samples["few"] = Sample(1 / 100), ()
-            samples["all" if local is ALL else "sample"] = local, pytest.mark.slow
+            samples["sample"] = local, pytest.mark.slow
         elif (i + j) % 3 == 0:
             samples["sample"] = others, pytest.mark.slow
         rows += [
@@ -99,7 +98,9 @@ def cases(kinds, works, *, local, others):
 
 
 @pytest.mark.guarantee("a call to the input's storage fails")
-@cases(storages.READABLE, READS, local=ALL, others=Sample(1 / 8, lengths=(1,)))
+@cases(
+    storages.READABLE, READS, local=Sample(1 / 2, lengths=(1,)), others=Sample(1 / 8, lengths=(1,))
+)
 def test_job_reads_the_right_rows_or_fails(opened, work, sample, template, tmp_path, request):
     with opened(tmp_path) as storage:
         url = f"{storage.copy_of(template)[1]}/{work.path}"
@@ -117,8 +118,9 @@ def test_job_reads_the_right_rows_or_fails(opened, work, sample, template, tmp_p
         assert not wrong, "\n".join(wrong)
 
 
+@pytest.mark.max_cases(slow=5)
 @pytest.mark.guarantee("a call to the output's storage fails")
-@cases(storages.WRITABLE, WRITES, local=EACH_CALL, others=Sample(1 / 250))
+@cases(storages.WRITABLE, WRITES, local=Sample(1 / 4, lengths=(1,)), others=Sample(1 / 250))
 def test_job_writes_the_right_rows_or_keeps_the_old_ones(
     opened, work, sample, template, tmp_path, request
 ):

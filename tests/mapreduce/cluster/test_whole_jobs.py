@@ -81,7 +81,7 @@ class TestJobs:
         record = run(cluster, "tidy")
         wait_until(lambda: not list(cluster.store.list(store_keys.pieces(record["run"]))), "sweep")
 
-    @pytest.mark.slow
+    @pytest.mark.long
     def test_a_job_without_reducers_writes_the_mappers_pairs(self, cluster):
         record = run(cluster, "maponly", reducers=0)
         assert record["state"] == "succeeded", record["error"]

@@ -189,7 +189,7 @@ VALUE_COLUMNS = {
 }
 
 
-@pytest.mark.max_cases(slow=8)
+@pytest.mark.max_cases(slow=4)
 @pytest.mark.parametrize("reducer", REDUCERS)
 @pytest.mark.slow
 @pytest.mark.parametrize("value_type", VALUE_COLUMNS, ids=str)

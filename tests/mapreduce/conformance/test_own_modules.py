@@ -49,8 +49,8 @@ def test_user_modules_and_log_levels_reach_tasks(runner, notebook, capsys, caplo
     check_log_levels(notebook, capsys, caplog, runner=runner, processes=1)
 
 
+@pytest.mark.long
 @pytest.mark.core_only
-@pytest.mark.slow
 def test_user_modules_and_log_levels_reach_cluster_tasks(cluster, notebook, capsys, caplog):
     check_both_ways(notebook, capsys, cluster=cluster)
     check_large_value(notebook, cluster=cluster)

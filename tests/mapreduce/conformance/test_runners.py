@@ -95,9 +95,9 @@ def store(ini: Path) -> Iterator[Client]:
         yield client
 
 
+@pytest.mark.max_cases(slow=7)
 @pytest.mark.core_only
 @pytest.mark.guarantee("the runner cluster")
-@pytest.mark.max_cases(slow=10)
 @pytest.mark.slow
 @pytest.mark.parametrize("case", ON_CLUSTER, ids=lambda case: case.name)
 def test_cluster_output_matches_sequential_evaluation(case: Case, ini: Path, store: Client) -> None:

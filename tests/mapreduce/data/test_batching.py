@@ -193,6 +193,7 @@ def test_named_output_buffers_large_values_in_bounded_memory(tmp_path):
 # Columns that change after the first row group ---------------------------------------------------
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "rows",

@@ -90,6 +90,7 @@ EXAMPLES = [
 ]
 
 
+@pytest.mark.max_cases(slow=40)
 @pytest.mark.slow
 @pytest.mark.parametrize("line", sorted({s.strip() for e in EXAMPLES for s in e.splitlines()}))
 def test_every_example_runs(names, line):

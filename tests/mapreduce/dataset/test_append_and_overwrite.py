@@ -212,6 +212,7 @@ def test_adding_a_partition_lists_existing_partitions_only_twice(table, monkeypa
     assert listed.count("day=1") == 2
 
 
+@pytest.mark.long
 def test_s3_requests_for_new_partition_do_not_grow_with_partition_count(monkeypatch):
     table, requests, system = s3.new_folder(), [], type(s3.client())
     send = system._call_s3

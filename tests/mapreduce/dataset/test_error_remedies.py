@@ -30,6 +30,7 @@ def test_show_escapes_names_and_values(capsys):
     assert capsys.readouterr().out == "a\\nb\\x07\n\\x1b\n"
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("function", ["by_resources", "by_pkgutil", "broken"])
 def test_missing_package_data_error_suggests_modules_option(function, tmp_path, monkeypatch):
     (tmp_path / "tariffs").mkdir()

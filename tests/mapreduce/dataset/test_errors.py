@@ -109,6 +109,7 @@ def test_a_stop_iteration_does_not_end_the_items_silently(dataset: Dataset[Any])
         dataset.collect(runner="inline")
 
 
+@pytest.mark.max_cases(slow=11)
 @lengths.pairs(
     item=["ab", {"a": 1, "b": 2}, (1, 2, 3), 7],
     is_first=[True, False],

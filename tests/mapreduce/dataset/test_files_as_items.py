@@ -193,6 +193,7 @@ def test_change_to_file_returned_by_path_prevents_reuse():
 HIDDEN = ["_SUCCESS", "._b.raw", "_rejected-m-00000.jsonl", "_temporary/_a.raw", "x/_DSC1.raw"]
 
 
+@pytest.mark.long
 def test_cluster_refuses_to_skip_hidden_data_files_in_uploads_and_store(common_cluster):
     put("scans", dict.fromkeys(HIDDEN, b"1"))
     copy = Job("copy", input_format="files", output_format="files", overwrite=True)

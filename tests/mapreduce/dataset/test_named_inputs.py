@@ -54,6 +54,7 @@ SELECTED = {
 }
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.parametrize("kind", ["store", "local", "file", "zip", "memory", "s3", "http"])
 def test_glob_selects_the_visible_files_of_matched_folders_once(kind, tmp_path):
     with place_of(kind, tmp_path) as place:
@@ -198,6 +199,7 @@ def save_rows(name: str, row: dict[str, int], count: int = 1) -> None:
 FILES = [("csv", 1), ("csv", 40_000), ("parquet", 1), ("jsonl", 1)]
 
 
+@pytest.mark.max_cases(slow=4)
 @pytest.mark.parametrize(("ending", "count"), FILES)
 @pytest.mark.parametrize("spelling", ["Unit_cost", " unit_cost"])
 def test_column_that_one_file_spells_differently_is_refused(ending, count, spelling):
@@ -210,6 +212,7 @@ def test_column_that_one_file_spells_differently_is_refused(ending, count, spell
     assert both.count(**HERE) == 2 * count
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(("ending", "count"), FILES)
 def test_column_that_no_file_has_is_refused_but_one_file_is_enough(ending, count):
     save_rows(f"a.{ending}", {"id": 1}, count)
@@ -230,6 +233,7 @@ EARLY_STOPS = {
 }
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("ending", ["csv", "parquet", "jsonl"])
 @pytest.mark.parametrize("action", EARLY_STOPS)
 def test_early_stop_refuses_a_column_unless_a_later_file_has_it(action, ending):

@@ -69,6 +69,7 @@ def forget_record(table="t"):
     success.write_text(json.dumps(summary))
 
 
+@pytest.mark.max_cases(slow=13)
 @pytest.mark.parametrize("format", ["parquet", "jsonlines", "csv"])
 @pytest.mark.parametrize("name", VALUES)
 def test_values_come_back_as_written(name, format):
@@ -81,6 +82,7 @@ def test_values_come_back_as_written(name, format):
     assert shown(Dataset.read("again").to_arrow(**HERE).to_pylist()) == written
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("name", ["codes", "dates", "booleans", "zone", "decimals"])
 def test_large_csv_files_and_sql_see_the_written_type(name):
     value = VALUES[name][0]
@@ -101,6 +103,7 @@ def test_record_applies_to_globs_subfolders_and_files(root, tmp_path):
         assert repr(rows) == "[{'zip': '20095', 'open': False, 'n': 1}]"
 
 
+@pytest.mark.long
 def test_cluster_reads_the_record_in_the_store_and_of_an_upload(common_cluster, monkeypatch):
     monkeypatch.setenv("HOME", str(Path.cwd()))
     there = {"cluster": common_cluster.path}
@@ -120,6 +123,7 @@ def test_output_is_recognized_behind_a_chained_url(url, tmp_path):
     assert Dataset.read(url.format(tmp_path)).collect(**HERE) == rows
 
 
+@pytest.mark.long
 def test_cluster_recognizes_an_uploaded_output(common_cluster):
     rows = [{"note": None, "path": "old\\new"}]
     Dataset.from_items(rows).write("t", format="tsv", **HERE)
@@ -127,6 +131,7 @@ def test_cluster_recognizes_an_uploaded_output(common_cluster):
         assert Dataset.read(path).collect(cluster=common_cluster.path) == rows
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("below", ["day=5", "day=5/*.parquet", "day=5/part-00000.parquet"])
 def test_upload_keeps_the_partition_columns_above_the_input(common_cluster, below):
     rows = [{"n": 0, "zip": "20095", "day": 5}]

@@ -25,6 +25,7 @@ def rows_of(path, **options):
     return Dataset.read(path, **options).to_arrow(**HERE).to_pylist()
 
 
+@pytest.mark.max_cases(slow=8)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "options"),

@@ -33,6 +33,7 @@ STORED = {
 }
 
 
+@pytest.mark.max_cases(slow=160)
 @pytest.mark.guarantee("pickles of earlier releases")
 @pytest.mark.parametrize(
     ("commit", "action"), [(commit, one) for commit in STORED for one in STORED[commit]["jobs"]]

@@ -68,6 +68,7 @@ def test_no_template_is_started_that_the_job_could_not_use(tmp_path):
     assert run_program(tmp_path, program) == ["[]"]
 
 
+@pytest.mark.long
 def test_jobs_with_different_thread_counts_share_a_template_until_numpy_loads(tmp_path):
     program = """
         def show(threads):
@@ -85,6 +86,7 @@ def test_jobs_with_different_thread_counts_share_a_template_until_numpy_loads(tm
     assert first == second == third != fourth
 
 
+@pytest.mark.long
 def test_library_imported_at_startup_sees_the_thread_count_of_each_job(tmp_path, monkeypatch):
     (tmp_path / "sitecustomize.py").write_text(
         "import msgspec, os, sys; sys.threads = os.environ.get('OMP_NUM_THREADS')"

@@ -29,10 +29,12 @@ def test_low_soft_limit_on_open_files_is_raised(tmp_path):
     assert "24 processes; limit 256" in printed and "warning" not in printed
 
 
+@pytest.mark.long
 def test_sufficient_open_file_limit_is_unchanged(tmp_path):
     assert "24 processes; limit 700" in program(tmp_path, RUN.format(soft=700, hard=0, at_once=24))
 
 
+@pytest.mark.long
 def test_low_hard_limit_on_open_files_reduces_the_process_count(tmp_path):
     printed = program(tmp_path, RUN.format(soft=128, hard=128, at_once=8))
     assert "using 8 of 24 processes" in printed and "(`ulimit -Hn`) to 256" in printed

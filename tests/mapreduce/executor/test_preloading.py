@@ -67,7 +67,7 @@ def run_actions(folder: Path, actions: str, **options: str) -> None:
     subprocess.run([sys.executable, "-c", program], cwd=folder, check=True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.spawns
 @pytest.mark.parametrize("runner", ["local", "cluster"])
 def test_tasks_of_typical_jobs_import_nothing(runner, tmp_path, monkeypatch):

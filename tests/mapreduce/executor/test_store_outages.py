@@ -69,6 +69,7 @@ def failed_attempt(folder, call, error, statement="pass", **options):
     return outcome
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("call", "error", "options", "expected"),

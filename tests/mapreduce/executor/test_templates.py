@@ -70,6 +70,7 @@ def test_template_process_is_reused_after_a_user_module_is_added(notebook: Noteb
     assert notebook.run(f"{TEMPLATE}, __import__('fresh').VALUE")[1] == (template, 7)
 
 
+@pytest.mark.long
 def test_least_recently_used_template_process_is_evicted(notebook: Notebook) -> None:
     notebook.patch.setattr(pool, "MAX_TEMPLATES", 2)
     one, two, again, three = (
@@ -140,6 +141,7 @@ def with_import(notebook: Notebook, text: str) -> None:
     notebook.patch.setattr(imports, "_FOR_LOCAL_RUNS", frozenset({"library"}))
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("text", ["os.abort()", "raise SystemExit", "raise ImportError"])
 def test_a_library_that_breaks_the_template_fails_no_job(notebook: Notebook, text: str) -> None:
     with_import(notebook, text)
@@ -233,6 +235,7 @@ def test_template_preloads_libraries_that_the_program_imports_or_formats_need(
     assert printed.splitlines() == ["", "numpy", "numpy pandas pyarrow"]
 
 
+@pytest.mark.long
 def test_action_with_memory_limit_preloads_pandas(tmp_path: Path) -> None:
     printed = program(
         tmp_path,
@@ -248,6 +251,7 @@ def test_action_with_memory_limit_preloads_pandas(tmp_path: Path) -> None:
     assert printed.split() == ["0", "1"]
 
 
+@pytest.mark.long
 def test_actions_on_tables_preload_pandas_only_after_a_task_imported_it(tmp_path: Path) -> None:
     printed = program(
         tmp_path,

@@ -105,6 +105,7 @@ def test_stopiteration_cases_cover_every_class_setter_of_job() -> None:
     assert {found[1] for found in setters if found} == set(CASES) | WITHOUT_CODE
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("part", CASES)
 def test_stopiteration_in_a_user_class_fails_the_job(part: str, book: Path) -> None:

@@ -131,6 +131,7 @@ def test_delta_table_is_read_through_links_to_it_and_to_another_disk(table, chan
     assert read(tmp_path / "link") == read(f"{tmp_path}/link/../t") == changed
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.parametrize("kind", ["local", "store", "memory", "file", "s3", "http", "ftp"])
 @pytest.mark.parametrize("name", ["", "a/*/*/*.parquet"])
 def test_delta_log_is_found_in_any_folder_between_the_input_and_a_file(kind, name, tmp_path):
@@ -213,6 +214,7 @@ def test_date_and_boolean_partitions_keep_their_types_in_an_emptied_table(tmp_pa
     assert Dataset.read(tmp_path).to_arrow(**INLINE) == rows[:0]
 
 
+@pytest.mark.max_cases(slow=1)
 def test_empty_delta_table_behaves_like_an_empty_parquet_file(empty, tmp_path):
     def seen(path):
         whole = Dataset.read(path)
@@ -233,6 +235,7 @@ def test_empty_delta_table_yields_no_records_with_any_read_option(empty, monkeyp
     assert empty.name != "new" or read(empty) == []
 
 
+@pytest.mark.long
 def test_cluster_reads_an_empty_delta_table_from_local_disk_and_the_store(empty, common_cluster):
     with Cluster(common_cluster.path) as cluster:
         for path in filter(lambda path: path.is_file(), empty.rglob("*")):

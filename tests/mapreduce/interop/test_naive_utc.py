@@ -45,6 +45,7 @@ PIPELINES = {
 }
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("name", PIPELINES)
 def test_dataset_writes_int96_timestamps_as_utc_and_reads_them_as_naive(name, events, tmp_path):
     for source, copy in (events, tmp_path / "once"), (tmp_path / "once", tmp_path / "twice"):

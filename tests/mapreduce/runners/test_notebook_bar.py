@@ -33,7 +33,7 @@ def notebook(tmp_path_factory):
 each_runner = pytest.mark.parametrize("runner", ["inline", "local", "cluster"])
 
 
-@pytest.mark.max_cases(slow=1)
+@pytest.mark.long
 @each_runner
 def test_quick_action_shows_one_progress_bar_and_then_clears_it(notebook, runner):
     end, [shown] = notebook.run(f"Dataset.range(9).sort().count(**RUNNERS[{runner!r}])")

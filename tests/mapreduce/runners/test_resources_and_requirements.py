@@ -240,8 +240,7 @@ def test_a_rebuilt_wheel_is_used_with_its_extras_offline(line, installer, tmp_pa
         assert list(job.run("in.txt", runner="inline")) == [(edition, int(edition))]
 
 
-@pytest.mark.max_cases(slow=1)
-@slow
+@pytest.mark.long
 @pytest.mark.parametrize("has_pip", [True, False])
 def test_packages_are_installed_from_the_source_in_pip_conf(has_pip, tmp_path, monkeypatch, capfd):
     hide_installer_settings(monkeypatch)

@@ -342,6 +342,7 @@ def text(tmp_path: Path) -> Path:
     return path
 
 
+@pytest.mark.max_cases(slow=7)
 @pytest.mark.slow
 @pytest.mark.parametrize(("job", "said"), WRONG.values(), ids=WRONG.keys())
 def test_inline_runner_explains_a_users_mistake_and_leaves_no_output(
@@ -354,6 +355,7 @@ def test_inline_runner_explains_a_users_mistake_and_leaves_no_output(
     assert not (tmp_path / "out").exists()
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.core_only
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["no pair", "a partitioner out of range", "an undeclared output"])

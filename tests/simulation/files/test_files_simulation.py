@@ -52,7 +52,7 @@ def test_simulation_detects_a_collector_that_ignores_file_indexes(monkeypatch):
     assert any(IndexedRun(seed, SingleScanCollector).run() for seed in range(20))
 
 
-@pytest.mark.max_cases(slow=4)
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", BROKEN)
 def test_simulation_detects_each_omitted_garbage_collection_safeguard(name):

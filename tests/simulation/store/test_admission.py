@@ -94,6 +94,7 @@ def measure(
 
 @pytest.mark.slow
 class TestBesideLoaders:
+    @pytest.mark.max_cases(slow=1)
     @pytest.mark.parametrize("loaders", [1, 4])
     def test_latency_target_is_met_when_other_nodes_coordinate_the_bulk_load(
         self, loaders: int
@@ -108,6 +109,7 @@ class TestBesideLoaders:
     def test_low_application_request_rate_does_not_throttle_bulk_load(self) -> None:
         assert measure(rate=5) == measure(rate=5, target_s=0.0)
 
+    @pytest.mark.max_cases(slow=1)
     @pytest.mark.parametrize("fsync_s", [0.0, pytest.param(0.03, marks=pytest.mark.long), 0.2])
     def test_bulk_load_keeps_a_quarter_of_its_rate_if_latency_target_is_unreachable(
         self, fsync_s
@@ -155,7 +157,7 @@ class YieldsForEver(Node):
         self.admission.__class__ = Starving
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_node_that_starves_its_repairs_is_detected() -> None:
     plans = map(repairing, range(1, 6))
     assert any(simulate(plan, YieldsForEver).violations for plan in plans)

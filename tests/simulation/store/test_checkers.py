@@ -194,7 +194,7 @@ def test_the_delete_of_an_ephemeral_value_may_be_lost_after_its_expiry() -> None
         assert len(builder.lost()) == lost
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_in_the_simulation_some_writes_without_fsync_are_lost() -> None:
     """Simulated disks really lose unsynced writes, so the checker has to exempt those writes."""
     for seed in range(1, 100):

@@ -45,6 +45,7 @@ def replace_verdict(monkeypatch, right, wrong):
     monkeypatch.setattr(OvertakenPut, "_verdict", verdict)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("rule", "first"), [("read again", 17), ("written twice", 11)])
 def test_rewriting_a_replaced_put_with_a_later_timestamp_is_detected(rule, first, monkeypatch):
     replace_verdict(monkeypatch, Verdict.DONE, Verdict.REWRITE)
@@ -75,6 +76,7 @@ def test_underestimating_the_age_of_acknowledged_writes_is_detected(monkeypatch)
     )
 
 
+@pytest.mark.long
 def test_writes_are_lost_if_replicas_trust_the_reaping_nodes_clock(monkeypatch):
     reapable = Reaper._reapable
 

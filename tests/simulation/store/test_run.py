@@ -77,7 +77,7 @@ def test_a_seed_always_gives_the_same_run() -> None:
     assert first.fingerprint == second.fingerprint != simulate(8).fingerprint
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_store_simulation_does_not_depend_on_pythonhashseed() -> None:
     outputs = []
     for hash_seed in ("1", "2"):
@@ -112,7 +112,7 @@ class RunsAllComponents(Node):
         return tuple(map(AlwaysTicks, super()._tickers()))
 
 
-@pytest.mark.max_cases(slow=1)
+@pytest.mark.long
 @pytest.mark.parametrize("seed", lengths.first([16, 20, 40], in_ci=2))
 def test_skipping_idle_node_components_does_not_change_the_run(seed: int) -> None:
     assert simulate(seed).fingerprint == simulate(seed, RunsAllComponents).fingerprint

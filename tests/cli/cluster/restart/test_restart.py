@@ -116,7 +116,7 @@ def is_draining(config: ClusterConfig) -> bool:
         return any(worker["draining"] for worker in master.workers())
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_restart_that_would_pause_the_service_requires_allow_pause(config: ClusterConfig) -> None:
     message = refused(config, "can't be restarted without a pause")
     assert "without master m1 on 127.0.0.1, 0 of 1 masters are up" in message
@@ -157,7 +157,7 @@ def test_optional_packages_are_required_only_by_servers_that_use_them(
     assert packages.missing(config, all_servers(config)) == ["anycrc", "prometheus_client"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_restart_lists_and_skips_workers_that_are_not_in_cluster_ini(config: ClusterConfig) -> None:
     other = config.path.with_name("other.ini")
     other.write_text(f"{config.path.read_text()}[worker guest]\nnode = n1\nslots = 1\n")

@@ -33,6 +33,7 @@ if os.fork():
 CLOSED = "this client is closed: make a new one\n"
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("first", ["", "from gevent import monkey; monkey.patch_all()"])
 def test_exit_closes_busy_clients_and_keeps_the_exit_code(first):
     assert run(first + BUSY_CLIENTS, *free_ports(6)) == (7, CLOSED, "")

@@ -47,6 +47,7 @@ def unused_address():
     return f"127.0.0.1:{free_ports(1)[0]}"
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("patches", ["never", "first", "after-fork"])
 @pytest.mark.parametrize("seed", lengths.first(range(20), in_ci=1))
 def test_random_mix_of_forks_threads_and_closes_loses_no_write(cluster, client, patches, seed):
@@ -97,6 +98,7 @@ store.get("k")
 """
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("patch", ["", PATCH], ids=["threads", "gevent"])
 def test_child_forked_during_a_name_lookup_can_connect(cluster, patch):
@@ -155,6 +157,7 @@ GEVENT_PROGRAMS = {
 }
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", GEVENT_PROGRAMS)
 def test_client_serves_greenlets(cluster, prefix, name):
@@ -252,6 +255,7 @@ EXITS = {
 }
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", EXITS)
 def test_a_normal_exit_waits_for_puts(cluster, client, prefix, name):
@@ -267,6 +271,7 @@ multiprocessing.get_context("forkserver").Process(target=application.put_all, ar
 """
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("at_import", ["", "store.get('k')"], ids=["unused", "used"])
 def test_a_forkservers_child_waits_for_puts(cluster, client, prefix, tmp_path, at_import):
@@ -284,6 +289,7 @@ hub._ended.wait = lambda _: (vars(hub._ended).pop("wait"), signal.raise_signal(s
 """
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("end", "code"),
@@ -309,6 +315,7 @@ store.close()
 """
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("first", ["", PATCH], ids=["threads", "gevent"])
 def test_a_fork_neither_waits_for_its_parents_puts_nor_reports_them(unused_address, first):
@@ -378,6 +385,7 @@ with contextlib.ExitStack() as opened:
 """
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("first", ["", PATCH], ids=["threads", "gevent"])
 def test_clients_in_reference_cycles_do_not_exhaust_file_descriptors(cluster, prefix, first):

@@ -68,9 +68,11 @@ class Fixtures(abstract.AbstractFixtures):  # type: ignore[misc]
             fs.rm(path, recursive=True)
 
 
+@pytest.mark.max_cases(slow=4)
 class TestCopy(Fixtures, abstract.AbstractCopyTests): ...  # type: ignore[misc]
 
 
+@pytest.mark.max_cases(slow=4)
 class TestGet(Fixtures, abstract.AbstractGetTests): ...  # type: ignore[misc]
 
 
@@ -80,6 +82,7 @@ class TestOpen(Fixtures, abstract.AbstractOpenTests): ...  # type: ignore[misc]
 class TestPipe(Fixtures, abstract.AbstractPipeTests): ...  # type: ignore[misc]
 
 
+@pytest.mark.max_cases(slow=4)
 class TestPut(Fixtures, abstract.AbstractPutTests): ...  # type: ignore[misc]
 
 
@@ -278,6 +281,7 @@ def test_duckdb_reads_and_writes_parquet(default: None) -> None:
         ]
 
 
+@pytest.mark.long
 def test_duckdb_writes_partitions_and_replaces_files(default):
     duckdb = pytest.importorskip("duckdb")
     rows = "(select range as n, n % 2 as odd, n // 4 as high from range(6))"

@@ -62,6 +62,7 @@ def fetch(port, path):
         return connection.getresponse().read()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("kind", "starts"),
     [

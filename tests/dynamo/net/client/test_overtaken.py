@@ -137,6 +137,7 @@ def test_status_warns_of_clocks_that_differ(cluster, client, days, text):
     assert warned == (["n1", "n2", "n3"] if days else [])
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("keys", [["fenced"], ["{fenced}1", "{fenced}2", "fenced3"]])
 def test_fenced_write_advances_its_timestamp_only_after_confirmation(own_cluster, connect, keys):

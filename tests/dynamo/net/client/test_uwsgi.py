@@ -67,6 +67,7 @@ def uwsgi(command):
                     os.killpg(server.pid, signal.SIGKILL)
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize(
     "start",
     [

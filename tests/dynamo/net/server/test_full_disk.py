@@ -143,6 +143,7 @@ def only_node(folder: Path, settings: str) -> ClusterConfig:
     return load(path)
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("killed", [False, True])
 def test_completely_full_disk_loses_no_acknowledged_write(

@@ -45,6 +45,7 @@ def proxied_client(members: list[str], folder: Path, **options: Any) -> Iterator
 
 
 @pytest.mark.systems
+@pytest.mark.long
 class TestClientOverRelay(StoreBattery):
     @pytest.fixture
     def store(self, cluster: ClusterConfig, folder: Path) -> Iterator[Client]:

@@ -80,6 +80,7 @@ def test_hash_tree_matches_the_disk_after_any_changes(
     assert index.root() == fresh_root(index)
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 128, 10_000])
 def test_incrementally_updated_tree_equals_a_rebuilt_tree(count: int) -> None:

@@ -37,6 +37,7 @@ def rows_read(monkeypatch):
     return rows
 
 
+@pytest.mark.max_cases(slow=7)
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_listing_returns_exactly_the_live_keys_while_replicas_disagree(seed, monkeypatch):

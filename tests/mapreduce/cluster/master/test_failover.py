@@ -85,7 +85,7 @@ def cluster(processes: Cluster) -> Iterator[Cluster]:
     processes.restore()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_worker_that_reaches_only_standby_masters_still_runs_tasks(cluster, tmp_path):
     cluster.start_worker("far", cut_off_from=cluster.wait_for_leader())
     cluster.wait_for_workers(3)
@@ -193,6 +193,7 @@ def test_standby_master_answers_with_the_leaders_name_and_address(cluster):
     )
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("stage", ["map", "reduce"])
 def test_job_succeeds_after_the_leader_is_killed(cluster, tmp_path, stage):

@@ -408,6 +408,7 @@ def sample(moments: list[Moment], seed: str) -> list[Moment]:
     return [*at_raft(moments), *late]
 
 
+@pytest.mark.max_cases(slow=24)
 @pytest.mark.slow
 @lengths.pairs(job=JOBS, fault=FAULTS, sequel=SEQUELS)
 def test_job_invariants_hold_at_sampled_interruption_points(masters, job, fault, sequel, request):
@@ -476,6 +477,7 @@ def test_job_invariants_hold_if_a_raft_request_or_its_answer_is_lost(masters, jo
         Trial(*arguments).run(moment)
 
 
+@pytest.mark.max_cases(slow=6)
 @pytest.mark.slow
 @pytest.mark.parametrize("job", JOBS)
 def test_job_invariants_hold_after_an_upgrade_at_sampled_points(masters, job, request):
@@ -493,8 +495,7 @@ def test_job_invariants_hold_after_an_upgrade_at_every_point(masters, job, fills
         Trial(*arguments).run(moment)
 
 
-@pytest.mark.slow
-@pytest.mark.max_cases(slow=1)
+@pytest.mark.long
 @pytest.mark.parametrize("job", ["append", "keys", "overwrite", "reuse", "two steps"])
 def test_job_invariants_hold_wherever_a_leader_dies_during_a_restart(masters, job):
     arguments = masters, JOBS[job], UPGRADE, "nothing"

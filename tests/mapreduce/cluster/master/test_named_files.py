@@ -83,6 +83,7 @@ def check_files(store, expected):
     assert (StoreOutput(store, SPEC.output).listed_names() or set()) == set(expected)
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("old", [{}, OLD], ids=["first", "replacing"])
 def test_interrupted_commit_leaves_all_old_files_or_all_new_files(masters, old):
@@ -96,7 +97,7 @@ def test_interrupted_commit_leaves_all_old_files_or_all_new_files(masters, old):
     assert states == {JobState.SUCCEEDED, JobState.FAILED}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("old", [{}, OLD], ids=["first", "replacing"])
 def test_error_describes_the_output_if_an_outage_prevents_the_rollback(masters, old):
     states = set()

@@ -71,6 +71,7 @@ def test_file_extension_reflects_the_format_and_codec(name: str, extension: str)
     assert formats.writing(name).extension == extension
 
 
+@pytest.mark.max_cases(slow=17)
 @pytest.mark.slow
 @pytest.mark.parametrize("compress", ["no", "gzip", "bzip2", "xz", "zstd", "lz4"])
 @pytest.mark.parametrize("name", ["text", "csv", "tsv", "jsonlines", "pickle", "raw"])

@@ -61,6 +61,7 @@ def read_compressed(name, content, block_size):
     return [pair for batch in batches for pair in batch.pairs]
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", FILES)
 @pytest.mark.parametrize("seeds", [range(150), pytest.param(range(3000), marks=pytest.mark.long)])

@@ -32,6 +32,7 @@ def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
         yield url
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     "url",
     [

@@ -68,6 +68,7 @@ def place(tmp_path: Path) -> Iterator[StorePlace]:
         yield place
 
 
+@pytest.mark.max_cases(slow=9)
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["store", "local", "keys", "s3", "http", "http-endless"])
 @pytest.mark.parametrize("name", ["all.zip", "all.tar", "all.tgz"])

@@ -32,6 +32,7 @@ def check_fails_before_the_last_byte(blocks, received=0):
     assert received < len(OLD)
 
 
+@pytest.mark.max_cases(slow=7)
 @pytest.mark.parametrize("change", CHANGES)
 @pytest.mark.parametrize("kind", ["local", "file", "memory", "http", "zip", "sftp", "ftp"])
 def test_file_change_between_two_blocks_fails_the_read(kind, change, tmp_path):

@@ -59,6 +59,7 @@ def ftp(folder, is_refused):
         yield f"{server.address}{folder}"
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("status", [400, 401, 403])
 def test_web_server_that_forbids_missing_paths_is_read(folder, status):
     with web(folder, status) as address:
@@ -107,6 +108,7 @@ def test_web_server_that_allows_no_wildcard_in_a_path_can_be_read_with_a_glob(fo
         assert ids_in(f"{address}/plain/day=mon/*.parquet") == [1, 2]
 
 
+@pytest.mark.max_cases(slow=5)
 @pytest.mark.parametrize("status", [403, 404, 500])
 @pytest.mark.parametrize(
     ("path", "affected"),
@@ -139,6 +141,7 @@ def test_s3_user_needs_no_rights_above_a_partition(folder):
         assert ids_in(f"{url}/day=mon/") == [1, 2]
 
 
+@pytest.mark.long
 def test_s3_user_needs_no_rights_on_the_key_of_the_output_folder(folder):
     with storages.bucket(folder, "403 AccessDenied") as storage:
         url = f"{storage.address}/out"

@@ -47,6 +47,7 @@ def whole_or_refused(read):
         return "refused" if REFUSAL in str(error) else error
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("is_replacing", [False, True])
 @pytest.mark.parametrize("kind", QUICK_KINDS)

@@ -71,6 +71,7 @@ def test_every_line_is_read_once_whatever_the_size_of_splits(
     assert sorted(lines(place, splits)) == sorted(wanted)
 
 
+@pytest.mark.max_cases(slow=5)
 def test_files_are_split_only_if_the_source_supports_range_reads(
     place: StorePlace, request: pytest.FixtureRequest
 ) -> None:
@@ -137,6 +138,7 @@ def test_empty_output_with_checksum_files_is_an_empty_input(place: StorePlace) -
     assert read_names(place, "") == []
 
 
+@pytest.mark.max_cases(slow=4)
 def test_existing_name_takes_precedence_over_a_glob_pattern(place: StorePlace) -> None:
     if place.path("").startswith("keys:"):
         pytest.skip("does not apply: keys have prefixes")

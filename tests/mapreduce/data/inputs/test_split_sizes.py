@@ -203,6 +203,7 @@ def test_equally_named_files_in_different_inputs_get_distinct_split_names(tmp_pa
     assert [split.name for split in splits[1:]] == [split.name for split in fewer]
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("sizes", "least", "most"),

@@ -211,6 +211,7 @@ def test_marker_of_an_append_in_a_restored_backup_is_refused(kind, read, tmp_pat
         read(place)
 
 
+@pytest.mark.max_cases(slow=6)
 @pytest.mark.slow
 @pytest.mark.parametrize("moment", range(4))
 @pytest.mark.parametrize(("kind", "read"), READERS)

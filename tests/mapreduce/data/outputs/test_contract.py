@@ -159,6 +159,7 @@ def stored(output: Output, contents: Sequence[bytes], number: int = 1) -> list[P
     ]
 
 
+@pytest.mark.max_cases(slow=3)
 def test_merging_concatenates_parts_in_order_and_excludes_named_outputs(place: Place) -> None:
     parts = stored(place.output, [b"a\nb\n", b"", b"c", b"bad\n"])
     place.output.commit(parts, {"records": 4}, merged="merged.txt")
@@ -189,6 +190,7 @@ def test_merging_in_the_store_copies_no_data_and_keeps_records_intact() -> None:
     assert list(place.store.list("file:")) == []
 
 
+@pytest.mark.max_cases(slow=4)
 @pytest.mark.parametrize("merged", ["", "merged"])
 def test_retract_removes_only_the_committed_files(place: Place, merged: str) -> None:
     parts = stored(place.output, [b"a\n", b"b\n", b"c\n", b"bad\n"])
@@ -200,6 +202,7 @@ def test_retract_removes_only_the_committed_files(place: Place, merged: str) -> 
     assert place.output.summary() is None
 
 
+@pytest.mark.max_cases(slow=3)
 def test_a_part_that_is_aborted_leaves_nothing(place: Place) -> None:
     writer = place.output.open("part-00000", "map-00000.1")
     writer.write(b"x" * (9 << 20), 1)

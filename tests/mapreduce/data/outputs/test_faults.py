@@ -67,6 +67,7 @@ def test_an_attempt_that_fails_at_any_step_leaves_nothing(place: Place, forever:
     assert number >= 3
 
 
+@pytest.mark.max_cases(slow=9)
 @pytest.mark.parametrize("full", [False, True])
 def test_a_commit_that_fails_at_any_step_can_be_repeated(
     place: Place, merged: str, full: bool

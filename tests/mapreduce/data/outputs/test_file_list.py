@@ -27,6 +27,7 @@ def is_interrupted_at(place, number, method, *arguments):
     return faults.seen
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("then", ["repeat", "recover"])
 @pytest.mark.parametrize("kind", ["store", "folder"])

@@ -43,6 +43,7 @@ def complete(place):
     return visible
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @lengths.pairs(
     then=["repeat", "recover"], forever=[False, True], merged=list(EXPECTED), kind=QUICK_KINDS
@@ -84,6 +85,7 @@ def place(request, tmp_path):
         yield place
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 def test_replacement_keeps_unrelated_files_and_refuses_another_jobs_output(place):
     parts = prepared(place)
@@ -97,6 +99,7 @@ def test_replacement_keeps_unrelated_files_and_refuses_another_jobs_output(place
     assert complete(place) == {**NEW, "old": b"old"}
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("merged", EXPECTED)
 def test_undone_replacement_keeps_a_users_merged_file(place, merged):

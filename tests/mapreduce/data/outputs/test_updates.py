@@ -39,6 +39,7 @@ def is_interrupted_at(place, number, parts, replaces):
     return faults.seen
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @lengths.pairs(
     then=["repeat", "recover", "another"], replaces=[True, False], kind=["store", "folder"]

@@ -29,6 +29,7 @@ def read(url):
     return [line for _, line in Job("read", reducers=0, max_attempts=1).run(url, runner="inline")]
 
 
+@pytest.mark.max_cases(slow=1)
 def test_threads_sharing_a_connection_receive_their_own_replies(server, tmp_path):
     fs, folder = remote.opened(f"{server.address}{tmp_path}")
 
@@ -62,6 +63,7 @@ def test_a_full_disk_fails_the_write(server):
     assert fs.exists("/dev/full")
 
 
+@pytest.mark.max_cases(slow=1)
 def test_a_backup_is_written_and_restored(server, tmp_path):
     store, folder = MemoryStore(), open_folder(f"{server.address}{tmp_path}/backups")
     stores.fill(store)

@@ -41,7 +41,7 @@ def write(output, format, **how):
     job.run(ROWS, output=output, **how)
 
 
-@pytest.mark.max_cases(slow=3)
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @lengths.each(format=["jsonlines", "parquet"], kind=[*WRITTEN, *SERVERS])
 def test_partitions_are_read_as_they_were_written(kind, format, tmp_path):
@@ -54,6 +54,7 @@ def test_partitions_are_read_as_they_were_written(kind, format, tmp_path):
             assert rows_at(folder, f"{format}:hive=yes") == ROWS
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", logins.KINDS)
 def test_tasks_in_several_processes_write_one_output(kind, tmp_path):
@@ -63,6 +64,7 @@ def test_tasks_in_several_processes_write_one_output(kind, tmp_path):
     assert not (tmp_path / "out/_temporary").exists()
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", [*WRITTEN, *SERVERS])
 def test_split_compressed_and_empty_files_are_read_completely(kind, tmp_path):

@@ -171,6 +171,7 @@ def test_change_to_a_recently_modified_web_file_fails_the_job(tmp_path):
         job.run(f"{address}/", runner="inline")
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("query", ["?type=text%2Fplain&at=00%3a00&x=%7E", "?key=*[a/b]/"])
 @pytest.mark.parametrize("form", ["{}", "zip://a.txt::{}"])

@@ -65,6 +65,7 @@ class SpreadStruct(msgspec.Struct, frozen=True):
 SpreadTuple = namedtuple("SpreadTuple", "sd")
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.parametrize(
     ("way", "wrap"),
     [
@@ -145,6 +146,7 @@ def test_frame_within_a_pair_is_one_item(run):
     assert [len(frame) for _, frame in pairs] == [2, 1]
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("way", [in_lists, in_pairs, awaited])
 @pytest.mark.parametrize("kind", [list, iter])
 def test_frame_among_the_items_of_a_list_function_is_refused(way, kind, run):

@@ -76,6 +76,7 @@ def write(rows, output="out", **options):
     return len(rows.write(output, partition_by="day", **options, **HERE))
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("overwrite", [True, "partitions"])
 @pytest.mark.parametrize(
     "losing",
@@ -112,6 +113,7 @@ def test_own_calls_of_reject_are_no_errors():
     assert write(numbers().filter(keep_last, on_error="reject"), overwrite=True) == 1
 
 
+@pytest.mark.long
 def test_reuse_does_not_repeat_the_failure_of_a_bad_day(monkeypatch, tmp_path):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
 
@@ -129,6 +131,7 @@ def test_reuse_does_not_repeat_the_failure_of_a_bad_day(monkeypatch, tmp_path):
     assert write(rows, overwrite=True, reuse=True) >= 9
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("output", ["/losses/out", "keys:losses:"])
 def test_cluster_keeps_files_and_keys(common_cluster, output):
     def pairs(bad):

@@ -48,6 +48,7 @@ def odd_numbers(count: int, per_task: int, calls: Path) -> Dataset[int]:
     return Dataset.range(count, per_task=per_task).map(check, on_error="reject")
 
 
+@pytest.mark.max_cases(slow=2)
 def test_max_rejects_applies_to_the_total_of_all_steps(runner, tmp_path):
     # The sort's sampling pass rejects the same items, which must not be counted twice.
     odd = odd_numbers(6, 3, tmp_path / "calls").sort(reducers=2)
@@ -103,6 +104,7 @@ def test_skipped_records_count_towards_max_rejects():
         inverses.collect(max_rejects=0, **options)
 
 
+@pytest.mark.long
 def test_reuse_with_max_rejects_reruns_tasks_that_rejected_items(monkeypatch, capsys):
     def fetch(number):
         print("call", number)

@@ -206,6 +206,7 @@ def test_empty_input_or_output_does_not_count_as_rejecting_every_item() -> None:
     assert nothing.collect(runner="inline") == []
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("per_task", [None, 2, 50])
 def test_take_reads_past_the_rejected_items(per_task: int | None) -> None:
     late = Dataset.range(40, per_task=20).map(lambda n: n // (n > 30), per_task=per_task, **REJECT)
@@ -232,6 +233,7 @@ def test_rejects_print_one_traceback_and_counts_without_secrets(
     assert secret not in printed
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("per_task", [None, 2])
 def test_reuse_reruns_only_tasks_that_rejected_every_item(
     per_task: int | None,

@@ -33,6 +33,7 @@ def db(connect_postgres):
     )
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     "definitions",
     [

@@ -152,6 +152,7 @@ def expected(db, family, column, value):
     return ... if (result := inserted(db, value)) == REFUSED else result
 
 
+@pytest.mark.max_cases(slow=5)
 @pytest.mark.parametrize("family", [family for family in COLUMNS if family != "json"])
 def test_load_stores_what_insert_stores(db, family):
     differences = []

@@ -22,6 +22,7 @@ from tests.mapreduce.dataset.databases.support import (
 )
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 def test_from_database_runs_its_query_immediately_and_only_once(connect):
     db = commit(connect(), "create table t (n int)", "insert into t values (1), (2), (3)")

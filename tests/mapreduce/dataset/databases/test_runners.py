@@ -27,6 +27,7 @@ def test_query_rows_staged_on_disk_reach_the_target_table(
     assert numbers_in(db) == list(range(1, 501))
 
 
+@pytest.mark.long
 def test_changed_database_row_prevents_reuse(connect_sqlite, low_staging_thresholds):
     db = commit(connect_sqlite(), f"create table t as {counting_to(500)}")
     for _ in range(2):
@@ -35,6 +36,7 @@ def test_changed_database_row_prevents_reuse(connect_sqlite, low_staging_thresho
         commit(db, "update t set n = 401 where n = 400")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("count", [2000, pytest.param(1_000_000, marks=pytest.mark.long)])
 def test_rows_are_written_exactly_once_when_a_worker_is_killed(
     connect_postgres, low_staging_thresholds, tmp_path, count

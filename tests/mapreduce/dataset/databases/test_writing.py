@@ -28,6 +28,7 @@ def db(connect):
     )
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.slow
 @pytest.mark.parametrize(("mode", "expected"), [("append", [0, 1, 2]), ("overwrite", [1, 2])])
 def test_successful_write_commits_rows_and_pending_statements(db, connect, mode, expected):
@@ -63,6 +64,7 @@ def test_invalid_write_fails_before_job_runs_and_keeps_pending_statements(
     assert (numbers_in(db), numbers_in(db, "log")) == ([0], [7])
 
 
+@pytest.mark.max_cases(slow=9)
 @pytest.mark.slow
 @pytest.mark.parametrize("is_pending", [False, True])
 @pytest.mark.parametrize(

@@ -49,7 +49,7 @@ def repeated(operation, count):
     return rows
 
 
-@pytest.mark.max_cases(slow=2)
+@pytest.mark.long
 @pytest.mark.parametrize("operation", OPERATIONS)
 def test_task_applies_a_thousand_operations(operation):
     limits = sys.getrecursionlimit(), resource.getrlimit(resource.RLIMIT_STACK)
@@ -61,6 +61,7 @@ def endless_sort(row):
     return sorted([row], key=endless_sort)
 
 
+@pytest.mark.long
 @pytest.mark.skipif(sys.platform != "linux", reason="a running process can't enlarge its stack")
 def test_endless_recursion_after_a_long_chain_does_not_crash():
     with pytest.raises(JobFailed, match="RecursionError"):

@@ -60,6 +60,7 @@ def seen_columns(data):
     return written_types(data), headers, dtypes, data.schema(**INLINE)
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("source", ["parquet", "csv", "pandas"])
 @pytest.mark.parametrize(
@@ -104,6 +105,7 @@ def test_limit_zero_keeps_column_names_and_types():
     assert written_types(data.limit(0)) == written_types(data)
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("how", ["left", "outer"])
 @pytest.mark.parametrize("by_rows", [False, True])
@@ -216,7 +218,7 @@ def test_wrongly_pruned_column_raises_instead_of_giving_nulls(use, monkeypatch):
         use(scans().sort("id"))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_map_tasks_are_reused_when_only_final_select_changes(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     firsts = scans().distinct("box", reducers=1)
@@ -231,6 +233,7 @@ def test_map_tasks_are_reused_when_only_final_select_changes(tmp_path, monkeypat
         assert [row[name] for row in result] == values
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("ending", ["", ".to_job(format='parquet')"])
 def test_reuse_of_job_file_never_returns_nulls_for_pruned_columns(ending, tmp_path, monkeypatch):

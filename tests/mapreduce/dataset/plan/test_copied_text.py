@@ -46,6 +46,7 @@ COPIES = {
 }
 
 
+@pytest.mark.max_cases(slow=8)
 @pytest.mark.slow
 @pytest.mark.parametrize("copy", COPIES.values(), ids=COPIES)
 def test_copied_fields_keep_their_text(both_paths, copy):
@@ -127,7 +128,7 @@ def test_computed_numbers_beside_copied_ones_are_read_back_correctly(number):
         assert [row["price"] for row in Dataset.read(name).collect(**HERE)] == [9.5, 1.234]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_texts_are_kept_for_more_rows_than_a_task_holds_at_once():
     lines = [f"{n},{n}.50" for n in range(3 * spellings.ROWS)]
     rows = Dataset.read(write("in.csv", "\n".join(["id,price", *lines])))
@@ -166,6 +167,7 @@ MODIFYING = {
 }
 
 
+@pytest.mark.max_cases(slow=7)
 @pytest.mark.slow
 @pytest.mark.parametrize("modifying", MODIFYING.values(), ids=MODIFYING)
 def test_values_that_a_filter_or_key_function_stores_are_not_converted(both_paths, modifying):

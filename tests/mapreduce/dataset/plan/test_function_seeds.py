@@ -81,11 +81,13 @@ def numbers_in(*datasets):
     return sorted((row["n"], row["x"]) for dataset in datasets for row in collected(dataset))
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("rows", [*DRAWING.values(), NUMBERS.map(with_number_late)])
 def test_opposite_filters_divide_the_same_rows(rows):
     assert numbers_in(rows.filter(is_low), rows.filter(is_high)) == numbers_in(rows)
 
 
+@pytest.mark.max_cases(slow=4)
 @pytest.mark.parametrize("name", DRAWING)
 def test_later_function_that_draws_changes_no_earlier_number_and_repeats_none(name):
     noisy = collected(DRAWING[name].map(with_noise))
@@ -138,6 +140,7 @@ RARE_SOURCES = {
 }
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("name", RARE_SOURCES)
 def test_function_that_draws_rarely_has_its_own_numbers(name):
     source = RARE_SOURCES[name]
@@ -256,6 +259,7 @@ EQUAL_SIZES = {
 }
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.parametrize("name", EQUAL_SIZES)
 def test_files_of_equal_size_draw_other_numbers(name, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

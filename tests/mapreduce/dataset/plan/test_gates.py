@@ -56,6 +56,7 @@ PIPELINES = {
 }
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("name", lengths.first(list(PIPELINES), quick=0, in_ci=4))
 def test_only_bad_items_are_skipped_and_listed_in_summary(name: str, tmp_path: Path) -> None:
     result = PIPELINES[name]().write(output := tmp_path / "out.jsonl", **SKIP)
@@ -96,6 +97,7 @@ def test_bad_items_of_one_key_count_once_towards_skip_limit(tmp_path: Path) -> N
     assert result.counters["skipped_records"] == len(ROWS)
 
 
+@pytest.mark.long
 def test_a_task_with_two_bad_items_of_one_key_is_reused(tmp_path: Path) -> None:
     checked = rows().repartition(1).map(check)
     checked.write(tmp_path / "first.jsonl", reuse=True, **SKIP)
@@ -103,6 +105,7 @@ def test_a_task_with_two_bad_items_of_one_key_is_reused(tmp_path: Path) -> None:
     assert result.summary["steps"][0]["reduce"]["reused"] == 1
 
 
+@pytest.mark.long
 def test_a_cluster_skips_and_rejects_items(common_cluster, capsys) -> None:
     checked = rows().repartition(1).map(check).filter(lambda row: 1 / row["n"], on_error="reject")
     kept = checked.collect(cluster=common_cluster.path, skip_bad_records=1, max_attempts=1)

@@ -62,6 +62,7 @@ def test_job_of_a_dataset_infers_types_at_each_run():
     assert list(job.run(write("second.csv", "price\nfree\n"), **HERE)) == [{"price": "free"}]
 
 
+@pytest.mark.long
 def test_job_of_a_dataset_infers_types_from_the_store(common_cluster):
     with Cluster(common_cluster.path) as cluster:
         files.write(cluster.store, "/prices.csv", io.BytesIO(TEXT.encode()))

@@ -60,7 +60,7 @@ def union_of(count, function_for):
     return dataset
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_cost_of_restoring_task_state_grows_linearly_with_union_size(monkeypatch):
     compared, restore = [], CodeState.restore
     monkeypatch.setattr(

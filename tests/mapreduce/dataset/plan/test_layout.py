@@ -102,6 +102,7 @@ def test_old_output_is_kept_if_overwriting_job_fails(output, tmp_path):
     assert names_in(tmp_path) == ["_SUCCESS", "part-00000", "part-00001"]
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.parametrize("error", [OSError, KeyboardInterrupt])
 @pytest.mark.parametrize("failing", range(7))
 def test_old_output_is_restored_if_any_move_of_the_commit_fails(

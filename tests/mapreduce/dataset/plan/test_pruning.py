@@ -37,6 +37,7 @@ def damage(path, column):
         file.write(b"\xff" * chunk.total_compressed_size)
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("format", [None, "parquet"])
 def test_columns_that_no_operation_uses_are_not_read(tmp_path, format):
     path = stored(tmp_path / "day=1/a.parquet", {"a": [1, 1], "b": [0.5, 2.0], "c": ["x", "y"]})
@@ -130,6 +131,7 @@ def table(tmp_path_factory):
     return folder
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.parametrize(
     ("key", "results", "is_in_arrow"),
     [
@@ -175,6 +177,7 @@ def test_reading_no_parquet_columns_still_gives_full_batches(tmp_path, as_tables
         assert list(map(len, batches)) == [1000, 1000, 500]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("verb", ["", ".with_columns({'key': 'key + 1'})"])
 def test_columnar_aggregate_does_not_import_pandas(tmp_path, verb):
     pyarrow.parquet.write_table(pyarrow.table({"key": [1, 1, 2]}), tmp_path / "in.parquet")

@@ -207,6 +207,7 @@ def test_notes_name_the_column_that_forced_fallback_to_rows(other, reason):
 # Memory use of Arrow tables ----------------------------------------------------------------------
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("verb", ["sort", "aggregate", "join"])
 def test_no_table_outgrows_the_memory_of_its_task(verb, without_rows, monkeypatch):
     size, largest, create = 1500 if verb == "join" else 300_000, [0], ItemTable.__init__

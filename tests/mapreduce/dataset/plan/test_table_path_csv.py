@@ -114,6 +114,7 @@ def test_bad_rows_after_limit_is_reached_are_not_rejected():
     assert not sales.limit(2).write("out.csv", **INLINE).rejected
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize(("rows", "missing"), [(ROWS, "pyarrow"), (ROWS, "numpy"), (10, "nothing")])
 def test_csv_job_avoids_pyarrow_for_small_files_or_missing_libraries(rows, missing):
     sales_csv(rows=rows)
@@ -129,6 +130,7 @@ def test_csv_job_avoids_pyarrow_for_small_files_or_missing_libraries(rows, missi
 # Error messages for CSV headers and values -------------------------------------------------------
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     ("name", "says"),
     [

@@ -42,6 +42,7 @@ def test_only_built_in_columnar_operations_receive_larger_splits(rows, map_tasks
     assert map_tasks(rows.sample(1.0), runner="inline") > 1
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     "options", [{"split_bytes": 200_000}, {"least_split_bytes": 1}, {"memory_limit_bytes": 4 << 30}]
 )
@@ -67,6 +68,7 @@ def test_many_small_parquet_files_are_divided_among_tasks(
     assert (map_tasks_of(result) > 1) == is_divided
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize(("files", "is_divided"), [(1000, False), (2000, True)])
 def test_thousands_of_tiny_files_are_divided_among_tasks(files, is_divided, tmp_path):
     for number in range(files):
@@ -108,6 +110,7 @@ def test_planning_examines_only_one_of_several_narrow_files(tmp_path, monkeypatc
     assert len(examined) == 1
 
 
+@pytest.mark.long
 def test_sample_of_a_wide_file_does_not_depend_on_its_empty_splits(wide_file, monkeypatch):
     def sizes_of_samples():
         samples = (Dataset.read(wide_file).select("gene0").sample(0.5, seed=n) for n in range(3))

@@ -10,6 +10,7 @@ from mapreduce.errors import BadRecord
 HERE = {"runner": "inline"}
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize(("width", "typed"), [(700, 700), (2100, 1)])
 def test_wide_csv_is_read_as_tables_only_if_few_columns_are_used(

@@ -60,6 +60,7 @@ def test_requested_inference_refuses_a_split_only_by_a_regional_notation():
         first_part(visits(infer_types=True), "day")
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.parametrize("output_format", ["parquet", "csv"])
 @pytest.mark.parametrize(
     "prepare",

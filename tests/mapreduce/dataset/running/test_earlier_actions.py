@@ -68,6 +68,7 @@ CHANGING = {
 }
 
 
+@pytest.mark.max_cases(slow=7)
 @pytest.mark.slow
 @pytest.mark.parametrize("source_name", SOURCES)
 @pytest.mark.parametrize("name", KEEPING)
@@ -77,6 +78,7 @@ def test_later_operation_keeps_the_numbers(name, source_name):
     assert numbers(KEEPING[name](noisy, source)) == numbers(noisy)
 
 
+@pytest.mark.max_cases(slow=12)
 @pytest.mark.slow
 @pytest.mark.parametrize("source_name", SOURCES)
 @pytest.mark.parametrize("name", CHANGING)
@@ -243,6 +245,7 @@ def with_uniform_number(row):
     return row | {"x": uniform(0, 1)}
 
 
+@pytest.mark.max_cases(slow=0)
 @pytest.mark.parametrize("runner", ["inline", pytest.param("local", marks=pytest.mark.slow)])
 def test_program_may_use_the_random_module_from_which_a_module_imports_a_function(runner):
     noisy = rows().map(with_uniform_number)
@@ -283,7 +286,7 @@ def test_equal_sides_of_a_join_draw_other_numbers():
     assert all(x != y for _, (x, y) in left.join(right).collect(**INLINE))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_task_processes_refuse_without_further_attempts():
     noisy = rows().map(with_number)
     noisy.collect()

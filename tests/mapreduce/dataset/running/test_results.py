@@ -45,6 +45,7 @@ def test_persist_does_not_change_which_items_are_sampled():
     assert half.persist(**INLINE).sample(0.5).collect() == quarter
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("action", [Dataset.collect, Dataset.count, Dataset.persist, "take"])
 def test_skipped_records_are_reported(action, capsys):
     act = (lambda numbers, **how: numbers.take(5, **how)) if action == "take" else action
@@ -59,6 +60,7 @@ class Steps:
         return sum(range(10**7))
 
 
+@pytest.mark.long
 def test_action_prints_profile_only_when_requested(capsys):
     slow = Steps.slow
     Dataset.range(1).map(slow).collect(processes=1)

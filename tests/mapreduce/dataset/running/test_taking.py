@@ -142,6 +142,7 @@ def test_take_stops_early_in_operations_after_a_shuffle() -> None:
     assert in_reducer.call_count == in_mapper.call_count == 2
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("broadcast", [False, True])
 def test_take_does_not_truncate_dataset_that_a_join_also_reads(broadcast: bool) -> None:
     pairs = Dataset.range(100).map(lambda n: (n, n))

@@ -95,6 +95,7 @@ def lines(files: dict[str, bytes], order: Order = list) -> list[str]:
     return [content.decode() for content in order(list(files.values()))]
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("order", ORDERS.values(), ids=ORDERS)
 @pytest.mark.parametrize(("count", "size_bytes"), [(1000, 2000), (50, 40_000)])
 def test_zip_is_fetched_without_waste_in_any_member_order(
@@ -109,6 +110,7 @@ def test_zip_is_fetched_without_waste_in_any_member_order(
     assert 1 <= remote.share() < 1.05
 
 
+@pytest.mark.max_cases(slow=2)
 @lengths.each(depth=[1, 2], order=ORDERS)
 def test_take_fetches_little_of_uncompressed_nested_zip(
     order: Order, depth: int, remote: Remote

@@ -51,6 +51,7 @@ class Order(NamedTuple):
     price: float | None
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("held_share", [16, 1 << 40])
 @pytest.mark.parametrize("convert", [dict, lambda row: Order(**row)])
 def test_fields_and_functions_give_the_same_aggregates(held_share, convert, monkeypatch):
@@ -74,6 +75,7 @@ def test_aggregates_do_not_depend_on_the_number_of_partial_results(monkeypatch):
     assert aggregated.collect(**INLINE) == from_one_partial
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("source", ["page", operator.itemgetter("page")])
 @pytest.mark.parametrize("letter", ["a", b"a"])
 def test_count_does_not_hold_the_counted_values(source, letter):

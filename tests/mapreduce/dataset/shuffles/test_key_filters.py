@@ -137,13 +137,14 @@ def test_random_joins_agree_with_duckdb(seed, forced):
     RandomJoins(seed).check(**INLINE)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", lengths.first(range(12), quick=0, in_ci=2))
 def test_random_joins_agree_with_duckdb_on_a_cluster(seed, forced, common_cluster):
     with Cluster(common_cluster.path) as cluster:
         RandomJoins(seed).check(cluster=cluster)
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("key_of", [int, str, lambda number: number << 32])
 def test_key_filter_shuffles_only_matching_rows(key_of):
@@ -224,7 +225,7 @@ def test_file_added_between_key_scan_and_join_is_ignored(large, small, monkeypat
     assert Path("small/1.parquet").exists()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_filtered_join_with_reuse_sees_new_keys_of_small_side(large, small):
     joined = large.join(small, on="k")
     assert is_filtered(joined, reuse=True)

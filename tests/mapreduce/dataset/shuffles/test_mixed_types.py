@@ -78,6 +78,7 @@ JOINED_KEYS = [
 ]
 
 
+@pytest.mark.max_cases(slow=13)
 @pytest.mark.parametrize("small_side", [0, 1, None])
 @pytest.mark.parametrize(("left", "right", "is_wrong"), JOINED_KEYS)
 def test_join_fails_if_its_keys_cannot_match_over_all_tasks(left, right, is_wrong, small_side):
@@ -86,6 +87,7 @@ def test_join_fails_if_its_keys_cannot_match_over_all_tasks(left, right, is_wron
         run_join(left.join(right, reducers=3), small_side)
 
 
+@pytest.mark.max_cases(slow=4)
 @pytest.mark.parametrize("how", ["inner", "outer", "semi", "anti"])
 @pytest.mark.parametrize(("text", "is_wrong"), [("7", True), ("guest", False)])
 def test_failed_join_of_tables_writes_nothing(text, is_wrong, how, parquet, tmp_path):
@@ -98,6 +100,7 @@ def test_failed_join_of_tables_writes_nothing(text, is_wrong, how, parquet, tmp_
     assert (tmp_path / "out/_SUCCESS").exists() != is_wrong
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     ("first", "second", "is_wrong"),
     [
@@ -145,6 +148,7 @@ BEFORE_SQL = [
 ]
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.parametrize("before", BEFORE_SQL)
 @pytest.mark.parametrize(
     ("old", "new", "condition", "is_wrong"),
@@ -176,6 +180,7 @@ def test_sql_accepts_integers_that_pandas_makes_floats_in_some_batches(parquet):
         assert dataset.with_columns({"m": "m * 2"}).sum("m", runner="inline") == 14
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     "values",
     [

@@ -73,6 +73,7 @@ CALLS = {
 }
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("call", CALLS)
 def test_per_task_limits_task_size_without_changing_the_output(call):
@@ -93,6 +94,7 @@ ORIGINS = {
 }
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("origin", ORIGINS)
 def test_per_task_leaves_at_most_one_short_task_per_upstream_task(origin):
@@ -221,7 +223,7 @@ def test_per_task_with_reuse_runs_only_tasks_with_new_lines():
     assert both == drawn.collect(task_per_file=True, **INLINE)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_cluster_reuses_per_task_results_after_a_file_is_prepended(common_cluster):
     drawn = lines(range(6)).map(lambda line: (line, random.random()), per_task=2)
     there = {"runner": "cluster", "cluster": common_cluster.path, "task_per_file": True}
@@ -231,7 +233,7 @@ def test_cluster_reuses_per_task_results_after_a_file_is_prepended(common_cluste
     assert (items, tasks[1]) == (drawn.collect(task_per_file=True, **INLINE), 1)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_second_per_task_operation_is_mostly_reused_after_file_is_prepended():
     data = lines(range(120)).map(lambda one: one.ljust(10_000), per_task=2).map(len, per_task=2)
     with_reuse(data, task_per_file=True)
@@ -239,6 +241,7 @@ def test_second_per_task_operation_is_mostly_reused_after_file_is_prepended():
     assert with_reuse(data, task_per_file=True)[1][3] < 30
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("had_reuse", [True, False])
 def test_interrupted_per_task_job_reruns_only_unfinished_tasks(monkeypatch, had_reuse):

@@ -20,6 +20,7 @@ RAIN = pandas.DataFrame({"town": list("abcabca"), "day": [7, 3, 5, 1, 4, 2, 6], 
 SOURCES = pytest.mark.parametrize("source", [Dataset.from_arrow, Dataset.from_pandas])
 
 
+@pytest.mark.max_cases(slow=3)
 @SOURCES
 @pytest.mark.parametrize(
     ("batch_format", "running"),
@@ -80,6 +81,7 @@ def with_missing_values(seed):
     return pyarrow.table({"k": n // 3, **gaps})
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("seed", range(3))
 def test_groups_with_missing_values_convert_to_pandas_as_if_alone(seed):
     def function(k, frame):
@@ -101,6 +103,7 @@ def test_missing_values_do_not_prevent_batched_conversion_of_frames():
     assert others == [first] * 19
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("offset", ["", "+02:00"])
 @pytest.mark.parametrize("reducers", [1, 4])
 def test_group_with_only_missing_times_keeps_datetime_dtype(offset, reducers, tmp_path):

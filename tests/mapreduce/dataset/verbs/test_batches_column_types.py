@@ -286,7 +286,7 @@ def arrow_content(column):
     return values, [getattr(value, "hour", None) for value in values], order
 
 
-@pytest.mark.max_cases(slow=2)
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("way", PASS_THROUGHS)
 def test_each_arrow_type_keeps_its_values_or_is_reported(way, tmp_path, capsys):
     tables = {name: pa.table({name: column}) for name, column in arrow_types().items()}
@@ -439,6 +439,7 @@ def test_one_nanosecond_timestamp_turns_whole_batch_column_into_strings():
     assert type(dataset_of(times(1000)).collect(**INLINE)[0]["at"]) is datetime.datetime
 
 
+@pytest.mark.max_cases(slow=1)
 @lengths.each(source=["files", "named format", "batches", "lists", "persisted"])
 def test_sorting_mixed_precision_timestamps_needs_times_pandas(source, tmp_path, capsys):
     tables = times(3001, 1001), times(4000, 2000)
@@ -486,6 +487,7 @@ KEYED_BY_TIME = {
 }
 
 
+@pytest.mark.max_cases(slow=2)
 @lengths.each(operation=list(KEYED_BY_TIME))
 def test_keys_with_times_of_which_only_some_became_strings_are_refused(operation, tmp_path):
     for number, table in enumerate([times(4000, 2000), times(3001, 2000)]):
@@ -505,6 +507,7 @@ def test_keys_without_time_strings_are_not_refused(capsys):
     assert capsys.readouterr().err == ""
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize(
     ("kind", "counts"),
     [
@@ -541,6 +544,7 @@ MAY_COMPARE = {
 }
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("operation", MAY_COMPARE)
 def test_time_strings_that_sort_unlike_their_times_reach_no_function(operation, tmp_path):
     pq.write_table(DURATIONS.slice(1), tmp_path / "0.parquet")  # this file has no nanoseconds
@@ -573,6 +577,7 @@ def test_time_strings_that_sort_unlike_their_times_reach_no_job(tmp_path):
     assert pq.read_table(tmp_path / "copy")["Took"] == DURATIONS["Took"]
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     "kind", [pa.duration("ns"), pa.timestamp("ns"), pa.timestamp("ns", NEW_YORK.key)]
 )

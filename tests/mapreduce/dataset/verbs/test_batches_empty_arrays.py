@@ -8,6 +8,7 @@ from mapreduce import Dataset
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.parametrize("per_task", [1, 3])
 @pytest.mark.parametrize("axis", [0, 1, 2])
 def test_empty_array_dimension_becomes_empty_lists(axis, per_task, tmp_path):

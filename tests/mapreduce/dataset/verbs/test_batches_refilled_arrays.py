@@ -35,12 +35,14 @@ def refilled(wrapper="dict", batch_format="numpy"):
     return Dataset.range(9, per_task=9).map_batches(refill, size=3, format=batch_format)
 
 
+@pytest.mark.max_cases(slow=4)
 @pytest.mark.parametrize("wrapper", WRAPPERS)
 @pytest.mark.parametrize("batch_format", ["numpy", "list"])
 def test_reused_array_is_copied_from_each_kind_of_returned_table(wrapper, batch_format):
     assert list(refilled(wrapper, batch_format).write("out.parquet", **INLINE)) == ROWS
 
 
+@pytest.mark.max_cases(slow=6)
 @pytest.mark.parametrize(
     "verb",
     [

@@ -58,6 +58,7 @@ WAYS = {
 }
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("way", WAYS)
 def test_batch_of_missing_values_takes_the_type_of_other_batches(way, tmp_path):
     dataset = WAYS[way]()
@@ -97,6 +98,7 @@ def recoded(function):
     return lambda frame: frame.assign(x=frame.x.map(function, na_action="ignore"))
 
 
+@pytest.mark.max_cases(slow=4)
 @pytest.mark.parametrize("way", ["batches", "groups", "items"])
 @pytest.mark.parametrize(
     ("value", "function", "expression", "expected"),

@@ -43,6 +43,7 @@ for dataset in (
 """
 
 
+@pytest.mark.long
 def test_seeds_give_the_results_of_release_0_6(tmp_path, tmp_path_factory):
     (tmp_path / "seeded.py").write_text(SEEDED)
     earlier = releases.earlier(releases.V0_6, tmp_path_factory)

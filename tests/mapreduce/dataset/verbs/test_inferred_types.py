@@ -143,6 +143,7 @@ def test_ragged_rows_are_rejected_and_not_sampled(both_paths):
     assert columns(read("in.csv", on_error="reject")) == {"a": [1, 3], "b": [2, 4]}
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.parametrize(
     ("usual", "late", "fixed"),
     [
@@ -192,6 +193,7 @@ def test_inference_sample_is_limited_and_spread_over_files(both_paths, monkeypat
     assert integer_fields() == ["f0", "f2", "f4"]
 
 
+@pytest.mark.long
 def test_new_file_prevents_reuse_only_if_it_changes_inferred_types(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     options = {"reuse": True, "task_per_file": True, "overwrite": True, "processes": 1}
@@ -202,6 +204,7 @@ def test_new_file_prevents_reuse_only_if_it_changes_inferred_types(tmp_path, mon
         assert result.summary["steps"][0]["map"].get("reused", 0) == reused
 
 
+@pytest.mark.long
 def test_cluster_job_infers_types_from_stored_and_local_files(common_cluster):
     write("here.csv", "a,b\n1,0.5\n")
     with Cluster(common_cluster.path) as cluster:
@@ -210,6 +213,7 @@ def test_cluster_job_infers_types_from_stored_and_local_files(common_cluster):
     assert repr(rows) == repr([{"a": 1.0, "b": 0.5}, {"a": 0.5, "b": 1.0}])
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("kind", strict_types.BY_NAME.values(), ids=strict_types.BY_NAME)
 def test_arrow_and_python_field_parsers_agree(kind):
     rng = random.Random(1)
@@ -232,6 +236,7 @@ def test_arrow_and_python_field_parsers_agree(kind):
         assert (column[1].as_py(), refused) == expected
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("task_per_file", [False, True])
 def test_file_may_lack_a_declared_field_that_the_sample_has(both_paths, task_per_file):
     write("in/1.csv", "id\n1\n")

@@ -132,6 +132,7 @@ def results(rows):
     return repr(filled.sort("id").select(FORMS).collect(**INLINE))
 
 
+@pytest.mark.max_cases(slow=8)
 @pytest.mark.parametrize("operation", OPERATIONS)
 @pytest.mark.parametrize("source", SOURCES)
 def test_coalesce_gives_the_same_results_as_in_an_arrow_table(source, operation, tmp_path):
@@ -245,6 +246,7 @@ FUNCTIONS = {
 }
 
 
+@pytest.mark.max_cases(slow=5)
 @pytest.mark.parametrize("function", FUNCTIONS)
 @pytest.mark.parametrize("source", ["declared CSV", "pandas"])
 def test_decimals_from_a_function_do_not_round_a_default(source, function, tmp_path):

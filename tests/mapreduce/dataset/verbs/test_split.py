@@ -47,6 +47,7 @@ def expected_users(seed):
     return parts
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("key", ["user", ["user"], lambda row: row["user"]])
 def test_part_depends_only_on_key_seed_and_fractions(key):
     assert users_in(visits().split(FRACTIONS, key=key)) == expected_users(0)
@@ -190,6 +191,7 @@ NO_DRAWS_BEFORE = {
 }
 
 
+@pytest.mark.max_cases(slow=7)
 @pytest.mark.parametrize("name", [*DRAWS_BEFORE, *NO_DRAWS_BEFORE])
 def test_only_numbers_that_are_drawn_before_a_split_fail_the_job(name):
     refused = pytest.raises(JobError, match=r"persist\(\)\.split")
@@ -197,6 +199,7 @@ def test_only_numbers_that_are_drawn_before_a_split_fail_the_job(name):
         assert (DRAWS_BEFORE | NO_DRAWS_BEFORE)[name]().count(**INLINE)
 
 
+@pytest.mark.long
 def test_appending_a_split_keeps_earlier_steps_reusable(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     calls = tmp_path / "calls"

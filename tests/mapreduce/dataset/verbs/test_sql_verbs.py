@@ -46,6 +46,7 @@ def computed(dataset, text, **values):
 # Types of SQL operands and results ---------------------------------------------------------------
 
 
+@pytest.mark.max_cases(slow=4)
 @pytest.mark.parametrize(
     ("text", "expected"),
     [

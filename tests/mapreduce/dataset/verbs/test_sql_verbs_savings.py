@@ -96,6 +96,7 @@ EXPRESSIONS = [
 ]
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("as_table", [True, False])
 @pytest.mark.parametrize("needs_retry", [[], ["date '2024-01-01' + coalesce(none, 30)"]])
 def test_shared_query_gives_each_expression_its_own_result(as_table, needs_retry):

@@ -49,6 +49,7 @@ READ = [
 ]
 
 
+@pytest.mark.max_cases(slow=5)
 @pytest.mark.parametrize(("delimiter", "texts", "expected"), READ)
 def test_field_is_read_in_the_one_notation_that_fits(both_paths, delimiter, texts, expected):
     save(texts, delimiter)
@@ -107,6 +108,7 @@ def test_grouped_numbers_are_rewritten_exactly(whole, cents):
 # Declared types ----------------------------------------------------------------------------------
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     ("kind", "texts", "readings"),
     [
@@ -199,6 +201,7 @@ UNCLEAR = [
 ]
 
 
+@pytest.mark.max_cases(slow=12)
 @pytest.mark.parametrize(("delimiter", "texts", "largest"), UNCLEAR)
 @pytest.mark.parametrize("nulls", [None, ["N/A", "NA"]])
 def test_unclear_field_is_text_and_each_remedy_orders_it(
@@ -255,6 +258,7 @@ ORDERINGS = {
 }
 
 
+@pytest.mark.max_cases(slow=9)
 @pytest.mark.parametrize("ordering", ORDERINGS.values(), ids=ORDERINGS)
 @pytest.mark.parametrize("prices", [["$9", "$120"], ["9", "-", "120"]])
 def test_every_ordering_of_an_unclear_field_fails(both_paths, ordering, prices):
@@ -283,6 +287,7 @@ USES = {
 }
 
 
+@pytest.mark.max_cases(slow=6)
 @pytest.mark.parametrize("use", USES.values(), ids=USES)
 def test_unclear_field_can_be_converted_grouped_and_left_alone(both_paths, use):
     days = ["01/02/2024", "03/04/2023"]

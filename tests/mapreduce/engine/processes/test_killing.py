@@ -49,6 +49,7 @@ def becomes_a_daemon(bench: Bench) -> str:
     return DAEMON.format(then=then) + "time.sleep(600)"
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     "escape",
     [

@@ -138,7 +138,7 @@ SYSTEMS_CASES = (
 """Cases marked `systems`, because each restarts the process and similar cases run by default."""
 
 
-@pytest.mark.max_cases(slow=4)
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.parametrize(
     "attempt",
     [

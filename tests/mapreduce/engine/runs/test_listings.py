@@ -65,6 +65,7 @@ def test_an_input_is_listed_when_its_first_step_begins(reuse, before_the_next_co
     assert Dataset.read("t").join(days, on="day", broadcast=True).count(reuse=reuse, **INLINE) == 2
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.parametrize("overwrite", [True, "partitions"])
 @pytest.mark.parametrize(
     ("table", "read"),

@@ -49,6 +49,7 @@ def test_parquet_parts_are_widened_to_a_type_that_fits_all_values(values, kind, 
     assert (column.type, column.to_pylist()) == (kind, values)
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("values", [[1, "1"], [0.5, True], [0.5, 2**53 + 1], [2**63, -1]])
 def test_parquet_parts_without_a_common_type_are_not_committed(values, tmp_path):

@@ -40,6 +40,7 @@ def test_differently_spelled_partition_value_is_detected_on_write_and_read(
             hive.check_spellings(hive.partitions_of({"x": value}), files)
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new", "warning"),

@@ -44,6 +44,7 @@ def written(tmp_path, kind, value_of, reducer, output_format="parquet"):
     return pyarrow.concat_tables(map(pyarrow.parquet.read_table, parts))
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     ("reducer", "key", "value"),
     [

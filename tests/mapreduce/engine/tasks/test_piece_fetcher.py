@@ -100,6 +100,7 @@ class TestEarlyReducesInExecutor:
         )
         assert bench.executor.early == ()
 
+    @pytest.mark.max_cases(slow=1)
     @pytest.mark.slow
     @pytest.mark.parametrize(
         ("reducer", "expected"),

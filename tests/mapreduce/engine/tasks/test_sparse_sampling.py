@@ -76,7 +76,7 @@ def stored(content: bytes, split_bytes: int = 16 * MIB) -> tuple[CountingStore, 
     return store, [msgspec.structs.replace(split, is_sparse=True) for split in splits], whole_bytes
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_sort_of_random_keys_fetches_little_more_than_its_input(tmp_path: Path) -> None:
     content = lines_of(random_keys(64 * MIB // 500), 500)
     store, splits, whole_bytes = stored(content)
@@ -100,7 +100,7 @@ def test_sorted_input_is_sampled_in_all_places_with_the_same_total_weight() -> N
     assert sum(w for _, w in keys) == pytest.approx(sum(w for _, w in dense), rel=0.02)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_partitions_are_even_despite_short_runs_of_unusual_keys() -> None:
     keys = random_keys(16 * MIB // 200)
     unusual_runs = {3, 14, 25, 37, 46, 59}  # of 64 runs, so most sparse samples miss all of them
@@ -182,6 +182,7 @@ LAYOUTS = {
 }
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("layout", LAYOUTS)
 def test_partitions_are_even_after_a_sparse_sample(tmp_path, outcomes, layout) -> None:
@@ -213,7 +214,7 @@ def test_large_shuffle_keeps_its_order_and_partitions(tmp_path: Path, monkeypatc
     assert large == small
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_stored_job_keeps_its_split_points_and_shares_no_sample_with_a_new_job(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

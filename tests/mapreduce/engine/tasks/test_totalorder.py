@@ -97,6 +97,7 @@ def shuffled(count: int = 20_000) -> Iterator[str]:
     return iter(random.Random(1).sample(list(numbers(count)), count))
 
 
+@pytest.mark.max_cases(slow=1)
 @lengths.each(make=[numbers, shuffled], reducers=[2, 7, 200])
 def test_total_order_partitions_are_even_for_sorted_and_shuffled_files(
     tmp_path: Path, make: Callable[[], Iterator[str]], reducers: int
@@ -104,7 +105,7 @@ def test_total_order_partitions_are_even_for_sorted_and_shuffled_files(
     assert partition_skew(write(tmp_path / "lines", make()), reducers=reducers) < 1.3
 
 
-@pytest.mark.max_cases(slow=1)
+@pytest.mark.long
 @pytest.mark.parametrize("make", [numbers, shuffled])
 def test_partitions_are_even_when_only_parts_of_a_file_are_sampled(
     tmp_path: Path, make: Callable[[int], Iterator[str]]
@@ -141,6 +142,7 @@ def test_partitions_are_even_whether_mapper_emits_few_or_many_keys(tmp_path: Pat
     assert partition_skew(path, last={"mapper": Many}) < 1.3
 
 
+@pytest.mark.long
 def test_partitions_are_even_for_range_input_and_earlier_step_output(tmp_path: Path) -> None:
     assert partition_skew("range:30000:each=500", last={"mapper": Numbers}) < 1.3
     path = write(tmp_path / "lines", numbers())
@@ -163,6 +165,7 @@ def test_summary_names_a_key_that_makes_partitions_uneven(tmp_path: Path) -> Non
     assert "heavy_keys" not in even.summary["steps"][0]["sample"]
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_partition_boundaries_are_the_same_in_every_run(tmp_path: Path, runner: Runner) -> None:
     path = write(tmp_path / "lines", shuffled(5000))
@@ -176,6 +179,7 @@ class Ids(Mapper):
         yield int(value["id"]), 1
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("name", ["rows.parquet", "rows.csv", "small-files"])
 def test_sampling_reads_only_some_sections_of_a_large_input(tmp_path, monkeypatch, name) -> None:
     monkeypatch.setattr(sampling, "WHOLE_BYTES", 0)

@@ -44,6 +44,7 @@ def words(tmp_path):
     return tmp_path / "words"
 
 
+@pytest.mark.max_cases(slow=2)
 @lengths.each(runner=["inline", "local"], concurrency=[0, 1, 50])
 def test_async_mapper_is_called_once_per_record_at_the_given_concurrency(
     runner, concurrency, words

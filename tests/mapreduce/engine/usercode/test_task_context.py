@@ -18,6 +18,7 @@ class SumWithName(SumAll):
         getattr(self.context, "".join(["ta", "sk"]))
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize(
     ("mapper", "combiner", "is_reused"),
     [

@@ -59,7 +59,7 @@ def has_ended(process: int) -> bool:
         return True
 
 
-@pytest.mark.max_cases(slow=1)
+@pytest.mark.long
 @pytest.mark.parametrize(("end", "code"), [("exits", 0), ("killed", -signal.SIGKILL)])
 def test_kept_processes_end_with_the_program_and_are_not_shared_with_its_forks(
     tmp_path: Path, end: str, code: int
@@ -116,6 +116,7 @@ def test_kept_process_ends_when_its_template_process_is_killed(notebook: Noteboo
     wait_until(lambda: has_ended(first), what="the end of the process")
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     ("setting", "value", "is_kept"),
     [("MEMORY_SHARE", 0.5, True), ("MEMORY_SHARE", 0, False), ("_GPU_FILES", "/dev/zero", False)],
@@ -167,6 +168,7 @@ def test_an_interrupted_action_keeps_no_process(tmp_path: Path) -> None:
     assert processes.collect() != first
 
 
+@pytest.mark.long
 def test_threads_run_actions_at_the_same_time() -> None:
     def sums(factor: int) -> list[int]:
         numbers = Dataset.range(4, per_task=1).map(lambda n: n * factor)

@@ -30,6 +30,7 @@ def words(notebook: Notebook):
     notebook.cell(LOAD)
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     ("folder", "cell"),
     [
@@ -69,6 +70,7 @@ def test_calling_the_unwrapped_library_function_does_not_use_the_kept_process(no
     assert notebook.run("kept()") == first
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     ("cell", "call"),
     [

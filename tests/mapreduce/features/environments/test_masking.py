@@ -110,6 +110,7 @@ def test_secrets_are_masked_in_the_summarys_counters_and_keys(total_order, monke
     assert not reveals_secret(summary)
 
 
+@pytest.mark.long
 def test_masking_a_counter_name_gives_a_warning():
     class Sizes(Mapper):
         def map(self, key, value):

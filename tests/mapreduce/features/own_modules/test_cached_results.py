@@ -122,6 +122,7 @@ def collect(dataset, **options):
     return dataset.collect(processes=1, max_attempts=1, **options)
 
 
+@pytest.mark.max_cases(slow=6)
 @pytest.mark.slow
 @pytest.mark.parametrize("env", [LIVE, {}], ids=["env", "no env"])
 @pytest.mark.parametrize("case", CHANGED)
@@ -161,6 +162,7 @@ def test_cached_generator_draws_other_numbers_in_each_task(dataset):
     assert first != second
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("more", "change", "message"),
@@ -195,6 +197,7 @@ def test_reuse_counts_the_changes(dataset, tmp_path, monkeypatch):
     assert seen == [("5", "5", 0), ("6", "6", 0), ("6", "6", 2)]
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("source", "change"),
@@ -230,7 +233,7 @@ def test_task_that_clears_the_cache_receives_a_new_result(dataset):
     assert collect(limits) == [(5, None, 1)] * 2
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_random_parts_cost_two_calls_in_a_run(dataset, notebook):
     source = f"""{CACHE}def get():
     with open('calls', 'a') as log: log.write('.')

@@ -132,6 +132,7 @@ def test_edit_after_a_task_process_has_imported_the_module_changes_nothing(model
     assert numbers.map(model.score).collect(processes=1) == [10, 12, 14]
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("new", ["* 2000", "*  2"])
 def test_job_fails_if_a_new_task_process_imports_other_code(model, new):
@@ -162,7 +163,7 @@ for old, new in (("+ offset()", "+ functools.reduce(max, [offset(), 20])"), ("20
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_module_autoreloaded_by_ipython_is_allowed(model, tmp_path, monkeypatch):
     pytest.importorskip("IPython")
     monkeypatch.setenv("IPYTHONDIR", str(tmp_path))

@@ -25,6 +25,7 @@ def derived(notebook):
     return analyse
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize(
     "source",
     [
@@ -55,6 +56,7 @@ def test_each_module_is_parsed_and_scanned_only_once(derived, monkeypatch):
     env_flow.own_modules.assert_called_once()
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize(
     ("source", "place"),
     [

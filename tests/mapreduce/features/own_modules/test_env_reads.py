@@ -52,6 +52,7 @@ def test_env_warning_appears_on_one_machine_with_modules_by_value(said):
     assert "cfg has read REGION" in said(READ, same_machine=True, modules_by_value=True)
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "options"),
@@ -68,6 +69,7 @@ def test_no_env_warning_appears_if_tasks_see_the_jobs_value(said, text, options)
     assert said(text, **options) == ""
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("cell", ["from os import environ; get = environ.get", "get = os.getenv"])
 def test_os_environ_is_not_pickled_with_the_job(notebook, monkeypatch, cell):

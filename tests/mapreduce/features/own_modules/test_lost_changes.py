@@ -58,7 +58,7 @@ def pickled(notebook, monkeypatch):
     return run
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.max_cases(quick=1, slow=3)
 @pytest.mark.parametrize(
     "cell",
     [
@@ -79,7 +79,7 @@ def test_change_is_refused(pickled, cell):
         pickled(cell)
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.max_cases(quick=1, slow=4)
 @pytest.mark.parametrize(
     "cell",
     [

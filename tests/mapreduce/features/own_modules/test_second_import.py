@@ -51,7 +51,7 @@ def run(tmp_path, monkeypatch):
         yield run
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.max_cases(quick=1, slow=2)
 @pytest.mark.parametrize("autospec", [None, True])
 @pytest.mark.parametrize(
     "name", ["bank.charge", "bank.Gateway().charge", "bank.client.session.charge", "till.charge"]

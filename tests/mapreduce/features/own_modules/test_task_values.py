@@ -116,6 +116,7 @@ MORE_CHANGES = [
 ]
 
 
+@pytest.mark.max_cases(slow=12)
 @pytest.mark.slow
 @pytest.mark.parametrize(("cell", "expression"), [*(one[:2] for one in CHANGES), *MORE_CHANGES])
 def test_task_computes_what_the_program_computes(in_task, notebook, cell, expression):
@@ -137,7 +138,7 @@ def test_local_runner_sets_values_and_keeps_those_of_each_process(in_task, noteb
     assert seen == (2, 2, 2, (7, 5), True, True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_pool_of_a_task_sees_the_values(in_task):
     assert in_task("shop.STATE['tries'] = 3", "shop.tries_in_pool()", LOCAL) == 3
 
@@ -208,6 +209,7 @@ def in_task_of(notebook, source, change, **options):
     return values.collect(runner="inline", modules=["m.py"], **options)[0]
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "source",
@@ -307,7 +309,7 @@ def f(): return [c.lock for c in C.ALL['a']], C.last and C.last.lock"""
         in_task_of(notebook, source, "m.C()")
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.max_cases(quick=1, slow=3)
 @pytest.mark.parametrize("case", SET_BY_BOTH)
 def test_variable_that_both_the_program_and_tasks_set(notebook, case):
     source, change, expected = SET_BY_BOTH[case]
@@ -323,7 +325,7 @@ REACHED_WITHOUT_ITS_NAME = {
 }
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.max_cases(quick=1, slow=5)
 @pytest.mark.parametrize("table", ["{0: 1}", "[1]", "collections.Counter([0])", "numpy.ones(1)"])
 @pytest.mark.parametrize("way", REACHED_WITHOUT_ITS_NAME)
 def test_function_that_holds_a_variables_object_sees_its_changes(notebook, way, table):
@@ -464,7 +466,7 @@ def f(): return settings.describe(), settings.limit, BLOCKED
 """
 
 
-@pytest.mark.max_cases(quick=1, slow=1)
+@pytest.mark.max_cases(quick=1, slow=2)
 @pytest.mark.parametrize(
     "call",
     ["settings.set_limit(5)", "settings.tighten()", "settings.configure(limit=5)", "set_limit(5)"],
@@ -474,7 +476,7 @@ def test_setter_may_assign_parts_of_an_object_from_env(notebook, call):
     assert in_task_of(notebook, WITH_SETTERS, change, env=LIVE) == ("//True", 5, ["live"])
 
 
-@pytest.mark.max_cases(quick=1, slow=1)
+@pytest.mark.max_cases(quick=1, slow=2)
 @pytest.mark.parametrize("how", [".append('spam')", ".insert(0, 'spam')", ".pop()", "[0] = 'spam'"])
 def test_changes_to_a_list_from_env_are_refused(notebook, how):
     with pytest.raises((JobError, JobFailed), match=r"compute m\.BLOCKED anew .* has changed it"):
@@ -571,7 +573,7 @@ def test_env_applies_if_the_program_sets_it_only_after_the_import(notebook, monk
     assert in_task_of(notebook, source, change, env=["M_TOKEN"]) == ("sesame", "Bearer sesame")
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.max_cases(quick=1, slow=2)
 @pytest.mark.parametrize(
     "statement",
     [
@@ -685,7 +687,7 @@ AS_IN_THE_PROGRAM = {
 }
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.max_cases(quick=1, slow=2)
 @pytest.mark.parametrize("case", AS_IN_THE_PROGRAM)
 def test_task_sees_the_same_objects_as_the_program(notebook, case):
     assert in_task_of(notebook, *AS_IN_THE_PROGRAM[case]) == sys.modules["m"].f()
@@ -720,6 +722,7 @@ def f(_):
         assert numbers.collect(reuse=True, **LOCAL) == [number + 10] * 2
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("ports", [None, "1,2"])
 def test_list_from_env_is_the_tasks_own_if_an_append_has_not_run(notebook, monkeypatch, ports):
@@ -733,7 +736,7 @@ def f(): return PORTS, server.ports"""
     assert in_task_of(notebook, source, change, env={"M_LIST": "3,4"}) == ([3, 4], [3, 4])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_script_may_assign_parts_of_objects_that_are_computed_from_env(tmp_path):
     (tmp_path / "m.py").write_text(FROM_ENV)
     action = f"print(mapreduce.Dataset.range(1).map(m.f).collect(env={LIVE})[0])"

@@ -32,7 +32,7 @@ def action(notebook, capsys, monkeypatch):
     return run
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.max_cases(quick=1, slow=10)
 @pytest.mark.parametrize(
     ("cell", "value", "name"),
     CHANGES,
@@ -44,6 +44,7 @@ def test_changed_module_variable_is_named_in_one_warning(action, cell, value, na
     assert "secret" not in said
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("cell", "value"),
@@ -62,7 +63,7 @@ def test_harmless_or_undetectable_module_changes_cause_no_warning(action, cell, 
     assert action(cell, value) == ""
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_cluster_warns_and_receives_no_value(notebook, common_cluster, capsys):
     set_up(notebook)
     notebook.cell("cfg.LIMIT = 2")
@@ -87,7 +88,7 @@ def test_comparing_module_variables_imports_no_extra_module(action, notebook):
     assert action(cell, "cfg.LIMIT or never()") == "ran"
 
 
-@pytest.mark.max_cases(quick=1)
+@pytest.mark.max_cases(quick=1, slow=2)
 @pytest.mark.parametrize(
     "act",
     [
@@ -105,6 +106,7 @@ def test_every_action_warns_once_about_a_changed_module_variable(action, noteboo
     assert capsys.readouterr().err.count("the program's value of cfg.LIMIT") == 1
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("value", ["ask()", "late()"])
 def test_reuse_neither_hides_a_warning_nor_repeats_a_stale_warning(

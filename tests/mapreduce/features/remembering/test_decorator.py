@@ -187,6 +187,7 @@ def test_calls_in_flight_are_saved_if_another_call_fails_the_task(tmp_path):
     assert len(answer_files()) == 1
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("runner", ["inline", pytest.param("local", marks=pytest.mark.slow)])
 @pytest.mark.parametrize("function", ["ask", "ask_async"])
 def test_dataset_pays_only_for_new_items_and_prints_its_counts(runner, function, capsys):
@@ -307,7 +308,7 @@ def label(text):
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("place", ["answers", "../answers"])
 def test_own_module_keeps_the_programs_folder_and_reuse_ignores_answers(place, tmp_path):
     Path("project/elsewhere").mkdir(parents=True)

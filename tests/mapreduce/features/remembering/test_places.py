@@ -30,6 +30,7 @@ def answers(ask, texts="ab", **options):
     return "".join(Dataset.from_items(list(texts)).map(ask).collect(**options))
 
 
+@pytest.mark.long
 def test_program_local_runner_and_cluster_share_a_dynamo_url(cluster):
     service = Service("dynamo:///shared")
     assert service.ask("a") == "A"
@@ -41,6 +42,7 @@ def test_program_local_runner_and_cluster_share_a_dynamo_url(cluster):
     assert len(files.paths_under(cluster.store, "/shared")) == 5
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("is_absolute", [False, True])
 def test_local_answers_are_refused_on_a_cluster_until_the_remedy_is_followed(
     cluster, tmp_path, is_absolute
@@ -159,6 +161,7 @@ print(documents.filter(lambda text: int(text) % step == 0).map(label).sum(runner
 """
 
 
+@pytest.mark.long
 def test_figures_of_the_models_guide(cluster, tmp_path):
     Path("label.py").write_text(PROGRAM.format(bill=str(tmp_path / "bill")))
 

@@ -11,6 +11,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("job_folder")]
 REUSING = {"runner": "inline", "reuse": True}
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize(
     "action", [Dataset.collect, Dataset.persist, partial(Dataset.take, count=1)]
 )
@@ -31,6 +32,7 @@ def use(function, path, item):
     return function(Path(path))
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     ("function", "stem", "suffix", "is_written", "counts"),
     [

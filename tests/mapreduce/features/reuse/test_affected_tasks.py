@@ -36,6 +36,7 @@ def test_only_changed_blocks_of_a_list_input_rerun_locally():
     check_list("out", runner="local", processes=1)
 
 
+@pytest.mark.long
 def test_only_changed_blocks_of_a_list_input_rerun_on_a_cluster(common_cluster):
     with Cluster(common_cluster.path) as cluster:
         check_list("/out", runner="cluster", cluster=cluster)
@@ -61,6 +62,7 @@ def needing_memory(letter):
     return letter
 
 
+@pytest.mark.long
 def test_raising_the_memory_limit_restores_a_skipped_record_in_all_stages(capsys):
     letters = Dataset.from_items(["a", "b"]).map(needing_memory).repartition(1).distinct()
     how = {"runner": "local", "processes": 1, "skip_bad_records": 1, "max_attempts": 1}

@@ -18,6 +18,7 @@ def place(tmp_path, monkeypatch):
     return LocalPlace("--runner", "inline")
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("name", CHANGES)
 def test_results_are_not_filed_under_the_version_from_before_a_change(place, tmp_path, name):
     job = ChangingJob(tmp_path, place, name)
@@ -27,6 +28,7 @@ def test_results_are_not_filed_under_the_version_from_before_a_change(place, tmp
     assert job.run("--reuse").tasks == [0, 0]
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("name", CHANGES)
 def test_failed_run_keeps_no_results_from_before_a_change(place, tmp_path, monkeypatch, name):
     monkeypatch.setattr(reuser, "WORTH_KEEPING_S", 0)

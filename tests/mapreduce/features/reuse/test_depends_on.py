@@ -26,6 +26,7 @@ def reasons(depends_on):
     return " ".join(note.text for note in result.notes if note.topic == "reuse")
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     ("given", "changed"),
     [
@@ -44,6 +45,7 @@ def test_changed_file_in_depends_on_reruns_the_tasks(given, changed):
     assert "of depends_on" in reasons(given)
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     ("old", "new", "name"),
     [

@@ -63,6 +63,7 @@ def test_link_that_no_longer_leads_to_a_side_file_is_changed_data():
     assert run(code, "--file", "word", DESPITE)[0] == "a"
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("mention", ["rates/*.csv", "rates", "rates/b.csv"])
 def test_mentioned_file_that_is_added_or_deleted_reruns_tasks_despite_changes(mention):
     code = f"def mapped(): return {mention!r} and os.path.exists('RATES/B.CSV'.lower())"

@@ -14,6 +14,7 @@ class TestInline(Rows):
         return LocalPlace("--runner", "inline")
 
 
+@pytest.mark.long
 class TestInProcesses(Rows):
     @pytest.fixture
     def place(self) -> LocalPlace:

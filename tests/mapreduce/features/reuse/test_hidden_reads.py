@@ -70,7 +70,7 @@ def test_inline_tasks_rerun_if_program_settings_change_but_not_comments(tmp_path
     assert printed(3, "") == "[0.333] 0\n"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_editing_a_module_that_only_the_program_imports_causes_no_rerun(tmp_path):
     (tmp_path / "shop").mkdir()
     (tmp_path / "shop/__init__.py").touch()

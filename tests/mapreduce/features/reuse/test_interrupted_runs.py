@@ -47,6 +47,7 @@ def test_long_run_without_reuse_caches_nothing_if_it_succeeds(
     assert not cache.parents[1].exists()
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.usefixtures("all_work_is_much")
 def test_a_long_run_that_fails_keeps_its_maps_for_a_day(project: Project, cache: Path) -> None:
     project.outage.touch()
@@ -58,6 +59,7 @@ def test_a_long_run_that_fails_keeps_its_maps_for_a_day(project: Project, cache:
     assert project.run().tasks == [1, 2, 1, 1]
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.usefixtures("all_work_is_much")
 def test_fixing_a_typo_in_the_last_reducer_reruns_only_that_reducer(project: Project) -> None:
     project.edit("sorted(words)", "sortde(words)")
@@ -67,6 +69,7 @@ def test_fixing_a_typo_in_the_last_reducer_reruns_only_that_reducer(project: Pro
     assert project.run().tasks == [0, 0, 0, 1]
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.usefixtures("all_work_is_much")
 def test_work_on_a_file_that_was_rewritten_during_the_run_is_not_kept(project: Project) -> None:
     rewrite = (
@@ -82,6 +85,7 @@ def test_work_on_a_file_that_was_rewritten_during_the_run_is_not_kept(project: P
     assert project.run().tasks == [2, 2, 1, 1]
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.usefixtures("all_work_is_much")
 @pytest.mark.parametrize("flags", [(), ("--reuse",)])
 def test_work_is_not_kept_if_a_side_file_was_edited_during_the_run(

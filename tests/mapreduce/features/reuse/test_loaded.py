@@ -59,6 +59,7 @@ def test_input_that_per_process_reads_while_loading_counts_for_every_task():
     assert run(code)[0] == "new"
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     ("selection", "file"),
     [
@@ -210,6 +211,7 @@ class Model:
 """
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("is_on_path", [False, True])
 def test_unpickled_class_of_a_module_that_the_task_imports_is_compared(monkeypatch, is_on_path):
     code = """
@@ -256,6 +258,7 @@ print(*(key for key, _ in job.run("in/a", reuse=True, processes=1)))
 """
 
 
+@pytest.mark.long
 def test_only_the_classes_that_a_scripts_mapper_uses_rerun_it():
     def printed(**numbers):
         Path("program.py").write_text(PROGRAM.format(**numbers))
@@ -269,6 +272,7 @@ def test_only_the_classes_that_a_scripts_mapper_uses_rerun_it():
 # Mentioned files ---------------------------------------------------------------------------------
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("exists", [False, True])
 @pytest.mark.parametrize("path", ['f"{HERE}/job.log"', 'os.path.relpath(HERE + "/job.log")'])
 def test_log_does_not_prevent_reuse_however_its_path_is_spelled(path, exists):
@@ -283,6 +287,7 @@ def test_log_does_not_prevent_reuse_however_its_path_is_spelled(path, exists):
     assert run(code)[1] == [0, 0]
 
 
+@pytest.mark.long
 def test_polars_lazy_frame_mentions_all_the_files_that_it_scans():
     polars = pytest.importorskip("polars")
     names = "a.csv", "the rates of all the days of the year 2024.csv"

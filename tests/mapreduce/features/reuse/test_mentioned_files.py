@@ -64,6 +64,7 @@ def run_program(setup, expression):
     return subprocess.check_output([sys.executable, "program.py"], text=True).strip()
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     ("mention", "file"),
     [
@@ -81,12 +82,14 @@ def test_reuse_tracks_a_path_in_a_sql_query(mention, file):
     assert_follows(file, JOB.format(f"query({sql!r})"))
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("url", ["sqlite:///r.csv", "duckdb:///{}/r.csv?mode=ro"])
 def test_reuse_tracks_a_file_in_a_database_url(url):
     path = f"{url.format(Path.cwd())!r}.partition(':///')[2].partition('?')[0]"
     assert_follows("r.csv", JOB.format(f"query('from ' + repr({path}))"))
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize(
     ("path", "file"),
     [
@@ -127,6 +130,7 @@ def test_reuse_tracks_an_input_read_by_a_per_process_function_for_all_tasks():
     assert_follows("in/first", JOB.format("first_input()"), "--task-per-file")
 
 
+@pytest.mark.long
 def test_reuse_tracks_a_path_in_a_large_settings_dict():
     setup = "import duckdb\nSETTINGS = dict.fromkeys(range(50)) | {'rates': ['r.csv']}"
     for rate in "111", "222":
@@ -134,6 +138,7 @@ def test_reuse_tracks_a_path_in_a_large_settings_dict():
         assert run_program(setup, "duckdb.read_csv(SETTINGS['rates']).fetchall()[0][0]") == rate
 
 
+@pytest.mark.long
 def test_reuse_ignores_a_folder_named_like_an_entry_of_a_word_list():
     setup = "import time\nSTOP_WORDS = {'out', *map(str, range(50))}"
     Path("out").mkdir()
@@ -142,6 +147,7 @@ def test_reuse_ignores_a_folder_named_like_an_entry_of_a_word_list():
     assert run_program(setup, "len(STOP_WORDS) + time.time()") == computed_at
 
 
+@pytest.mark.long
 def test_item_assignment_in_a_library_reruns_inline_tasks():
     for codes in "f", "fd":
         setup = f"import numpy\nnumpy.typecodes['Ours'] = {codes!r}"

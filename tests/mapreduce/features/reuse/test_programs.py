@@ -88,7 +88,7 @@ result = Dataset.range(1).map(fetch).collect(reuse=True, runner="inline")
 }
 
 
-@pytest.mark.max_cases(slow=1)
+@pytest.mark.long
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_program_with_reuse_reruns_tasks_only_after_an_edit(tmp_path: Path, name: str) -> None:
     files = {**PROGRAMS[name], "main.py": MAIN.format(PROGRAMS[name]["main.py"])}

@@ -96,6 +96,7 @@ def test_creating_a_file_that_tasks_failed_to_open_reruns_them() -> None:
     assert keys(run(code)) == ["new"]
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("root", ["cwd().parent", "home()"])
 def test_reuse_tracks_a_path_joined_from_several_strings(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, root: str

@@ -44,7 +44,7 @@ ROWS = {**ONLY_MAPS, "mapper": Sized, "output_format": "jsonlines:keys=no"}
 TWO_STEPS = [Step(mapper=Telling, reducer=InOrder, reducers=2), Step(reducer=InOrder)]
 
 
-@pytest.mark.max_cases(slow=4)
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("before", "after"),
@@ -135,6 +135,7 @@ def test_renamed_input_folder_is_treated_as_a_new_input(runs: Runs) -> None:
     assert runs.run(runs.books.rename(runs.books.with_name("moved"))).files != before.files
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("folder", ["earlier", None])
 def test_job_that_reads_a_result_is_reused_until_the_result_changes(
@@ -257,6 +258,7 @@ class InStep(Mapper):
         yield line, self.context.step
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("mapper", [Telling, InStep])
 def test_reordering_steps_changes_step_numbers_and_seeds_despite_reuse(

@@ -5,6 +5,7 @@ import pytest
 from mapreduce import Job, Mapper, Step
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("later_steps", [0, 1])
 def test_later_stages_run_again_with_the_record_that_was_skipped(tmp_path, later_steps):

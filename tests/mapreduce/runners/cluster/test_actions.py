@@ -139,6 +139,7 @@ ACTIONS = {
 }
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("name", ACTIONS)
 def test_small_result_is_returned_inline_unless_another_job_reads_it(cluster, name):
     action, expected, is_inline = ACTIONS[name]
@@ -153,6 +154,7 @@ def test_action_with_inline_output_reuses_cached_task_results(cluster):
     assert (record["has_inline_output"], record["told"][0]["map"]["reused"]) == (True, 1)
 
 
+@pytest.mark.long
 def test_small_result_survives_a_restart_of_the_client_and_all_servers(tmp_path):
     config = write_config(tmp_path, nodes=1, workers=1)
     with running(config), Cluster(config.path) as cluster:
@@ -201,6 +203,7 @@ cluster.submit(words.to_job("site-submit")).wait()
     }
 
 
+@pytest.mark.long
 def test_moving_an_action_to_another_line_changes_neither_reuse_nor_seeds(ini, cluster):
     sample = Dataset.range(100).sample(0.5, seed=1)
     source = "items = sample.collect(cluster=ini, name='moved', reuse=True)"

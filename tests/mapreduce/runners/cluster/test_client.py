@@ -503,6 +503,7 @@ print(left_open.store.get("nothing").value)
 """
 
 
+@pytest.mark.long
 def test_gevent_patched_program_can_open_and_close_clients_repeatedly(ini):
     command = [sys.executable, "-c", PATCHED, str(ini)]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S)

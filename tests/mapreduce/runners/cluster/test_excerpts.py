@@ -120,7 +120,7 @@ def uploaded(store, first_bytes):
     return found
 
 
-@pytest.mark.max_cases(slow=7)
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("name", CASES)
 def test_partly_uploaded_input_yields_its_first_records_then_not_uploaded(name):
     format, content = CASES[name]

@@ -20,7 +20,7 @@ from tests.plugins.leaks import child_processes
 from tests.support.waiting import DEADLINE_S, wait_until
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_local_cluster_runs_jobs_and_keeps_its_data_in_the_given_folder(tmp_path: Path) -> None:
     job = Job("words", mapper=MyMapper, reducer=MyReducer)
     counts = {"to": 2, "be": 2, "or": 1, "not": 1}

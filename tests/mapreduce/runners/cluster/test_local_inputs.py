@@ -51,6 +51,7 @@ def test_cluster_job_reads_a_local_folder_and_writes_to_the_store(on_cluster):
     assert {row["key"]: row["value"] for row in rows} == COUNTS
 
 
+@pytest.mark.long
 def test_only_a_changed_file_is_uploaded_and_mapped_again(cluster, on_cluster):
     options = {**on_cluster, "reuse": True, "task_per_file": True}
     WORDS.write("/out/first", **options)
@@ -75,6 +76,7 @@ def test_small_local_join_input_is_broadcast_and_the_result_can_be_persisted(on_
     assert joined.persist(**on_cluster).take(1) == [("that", (2, "marked"))]
 
 
+@pytest.mark.long
 def test_take_hashes_and_uploads_only_what_it_needs(cluster, on_cluster, monkeypatch):
     hashed, digest = [], transfers.digest
 
@@ -123,6 +125,7 @@ def in_whole_files() -> Dataset[str]:
     return whole.map(lambda pair: pair[1])
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("written", [in_zip, in_parquet, in_whole_files])
 def test_take_on_a_multi_step_pipeline_uploads_only_the_start_of_the_input(
     written, cluster, on_cluster, monkeypatch

@@ -28,6 +28,7 @@ with Cluster("../cluster.ini") as cluster:
 """
 
 
+@pytest.mark.long
 def test_objects_of_a_client_only_package_work_as_items_keys_and_persisted_data(
     common_cluster, tmp_path
 ):

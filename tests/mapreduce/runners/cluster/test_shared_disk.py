@@ -10,6 +10,7 @@ from mapreduce.errors import JobFailed
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.long
 def test_only_the_unfinished_maps_run_again(common_cluster, tmp_path):
     # Use the shell for the changing files, so that they are not part of the task's fingerprint.
     def work(number):

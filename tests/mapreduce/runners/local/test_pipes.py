@@ -119,6 +119,7 @@ def test_empty_stdin_can_be_read_twice(monkeypatch) -> None:
     assert list(job.run("-", runner="inline")) == list(job.run("-", runner="inline")) == []
 
 
+@pytest.mark.max_cases(slow=9)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["-", "/dev/fd/N"])
 @pytest.mark.parametrize("encoding", ["utf-8", "latin-1", "ascii"])

@@ -122,7 +122,7 @@ def test_a_slow_listing_of_processes_leaves_time_to_read_results(monkeypatch):
     assert watch.due_at == clock.now + usage_watch.EVERY_S
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_program_on_a_noexec_disk_is_explained_and_the_remedy_works(tmp_path):
     if reason := why_no_mounts():
         pytest.skip(reason)

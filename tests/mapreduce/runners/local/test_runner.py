@@ -124,6 +124,7 @@ def test_inline_run_matches_a_sequential_evaluation(
         assert pairs == expected
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_small_input_splits_keep_lines_intact(runner: Runner, tmp_path: Path) -> None:

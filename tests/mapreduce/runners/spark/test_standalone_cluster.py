@@ -31,7 +31,7 @@ from tests.support import lengths
 from tests.support.spark import QUICK_JAVA, Standalone, needs_spark, stop_java
 from tests.support.waiting import DEADLINE_S, FOREVER_S, stall, wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600), needs_spark]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600), needs_spark]
 
 MAX_RESULT_BYTES = 4 << 20
 NUMBERS = Dataset.range(6, per_task=3)
@@ -139,7 +139,6 @@ def test_results_above_sparks_limit_fail_with_the_name_of_the_scratch_setting(sh
         noise(int(share * MAX_RESULT_BYTES)).collect(**ON_SPARK)
 
 
-@pytest.mark.long
 def test_job_is_cancelled_before_its_results_fill_the_drivers_memory(monkeypatch):
     limits = context.ResultLimits(job_bytes=100_000, task_bytes=MAX_RESULT_BYTES)
     monkeypatch.setattr(context, "result_limits", lambda spark: limits)
@@ -213,7 +212,6 @@ def test_pipeline_of_several_steps_copies_only_its_final_files(
     assert copies_in(in_output) == ["_SUCCESS", *output_in(out)]
 
 
-@pytest.mark.long
 def test_drivers_requests_grow_only_with_the_number_of_final_files(driver_requests):
     """This is the source of the figures in the guide; `-s` shows them."""
     totals = {}
@@ -247,7 +245,6 @@ def test_drivers_requests_grow_only_with_the_number_of_final_files(driver_reques
     assert totals[40, True] - totals[4, True] <= 36 * 9
 
 
-@pytest.mark.long
 def test_steps_at_a_url_are_saved_and_restored_for_reuse(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     given = s3.new_folder()
@@ -265,7 +262,6 @@ def test_steps_at_a_url_are_saved_and_restored_for_reuse(tmp_path, monkeypatch):
     assert result.summary["steps"][0]["map"]["reused"] == 3
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("case", BATTERY, ids=lambda case: case.name)
 def test_output_on_a_spark_cluster_matches_sequential_evaluation(case):
     given, out = s3.new_folder(), s3.new_folder()
@@ -275,7 +271,6 @@ def test_output_on_a_spark_cluster_matches_sequential_evaluation(case):
     checks.check(case, result, output_in(out))
 
 
-@pytest.mark.long
 def test_actions_and_cleaning_conform_on_a_spark_cluster(lines, scratch):
     pipelines.check_actions(lines, **ON_SPARK)
     pipelines.check_cleaning(lines, s3.new_folder(), **ON_SPARK)

@@ -71,6 +71,7 @@ def test_series_keeps_nanoseconds_in_every_kind_of_call(method, function, policy
     assert written(dataset, tmp_path).cast("int64").to_pylist() == NANOSECONDS
 
 
+@pytest.mark.max_cases(slow=4)
 @pytest.mark.slow
 @pytest.mark.parametrize("is_async", [False, True])
 @pytest.mark.parametrize("method", ["flat_map", "map_batches"])

@@ -17,6 +17,7 @@ FORMULAS = ["=1+1", "+a", "-1+1", "@SUM(A1)", "\t=1", "\r=1", "-", '=",1"', "-1\
 OTHERS = ["-1", "+1.5e-3", "-1,5", "-inf", "a=1", "'=1", ""]
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("form", ["csv", "tsv", "csv:header==text,n,took"])
 @pytest.mark.parametrize("mark", ["", "'"])
 def test_formulas_are_prefixed_with_a_quote_only_with_the_escape_option(form, mark, tmp_path):

@@ -29,6 +29,7 @@ def batches(option, content):
         return str(error)
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("option", OPTIONS)
 @given(lines=st.lists(LINES.map("".join), max_size=12))
 def test_csv_fast_path_gives_the_same_batches_as_the_csv_module(option, lines):

@@ -48,7 +48,7 @@ def in_one_pass(name, content):
     return pairs_of([formats.reading(name).read(whole, Content(content))])
 
 
-@pytest.mark.max_cases(quick=2)
+@pytest.mark.max_cases(quick=2, slow=21)
 @pytest.mark.parametrize("seed", range(40))
 def test_csv_split_at_any_offsets_gives_the_rows_that_were_written(seed, monkeypatch):
     draw = random.Random(seed)
@@ -71,6 +71,7 @@ def test_csv_split_at_any_offsets_gives_the_rows_that_were_written(seed, monkeyp
     assert [list(row.values()) for one in tables for row in one.table.to_pylist()] == rows
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "options", ["", ":escapes=yes", ":trim=yes", ":escapes=yes:trim=yes", ":delimiter=semicolon"]
@@ -125,7 +126,7 @@ def tasks_of(dataset):
     return dataset.map_batches(lambda rows: [len(rows)]).collect(**SMALL_SPLITS)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", [None, "csv"])
 def test_a_dataset_splits_a_large_file_unless_its_map_tasks_write_files(name, orders, tmp_path):
     rows = Dataset.read(orders, format=name)

@@ -15,6 +15,7 @@ from tests.mapreduce.data.formats.reads import decoded, encoded, read
 anything = st.text(alphabet='ab é€😀"\\Nt\t,;\n\r\x0b\u2028', max_size=6)
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "name",

@@ -41,7 +41,7 @@ def values_following_advice(name, content):
         return values_following_advice(suggested_formats(error)[0], content)
 
 
-@pytest.mark.max_cases(slow=3)
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("cell", CELLS)
 def test_pandas_tsv_is_refused_with_a_format_that_reads_it(tmp_path, cell):

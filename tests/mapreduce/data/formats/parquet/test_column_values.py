@@ -179,6 +179,7 @@ TIMES = [f"timestamp[{unit}]" for unit in ("ms", "us", "ns")]
 COUNTS = st.one_of(st.none(), st.integers(-(2**63) + 1, 2**63 - 1))
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", [*TIMES, "timestamp[us,tz=Europe/Berlin]", "duration[ns]"])
 @few_examples

@@ -17,7 +17,7 @@ sizes = st.lists(st.integers(1, 20), min_size=1, max_size=3)
 LINES = ["Zürich", "", "a\tb", "ende"]
 
 
-@pytest.mark.max_cases(slow=6)
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
 @pytest.mark.parametrize("option", ["", ":encoding=latin-1", ":encoding=utf-16"])
@@ -47,6 +47,7 @@ def test_newline_byte_inside_a_utf16_character_does_not_end_a_line(
         assert [line for _, line in found] == wanted
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("encoding", "alphabet"),

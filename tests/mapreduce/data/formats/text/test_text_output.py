@@ -57,6 +57,7 @@ fields = st.none() | st.text(alphabet="ab é\\\"\r\x0b'\u2028", max_size=4)
 ends_no_line = fields.filter(lambda field: field is None or not field.endswith("\r"))
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("separator", ["tab", "comma", "--", "colon"])
 @given(st.lists(st.tuples(st.tuples(fields, fields), ends_no_line)))

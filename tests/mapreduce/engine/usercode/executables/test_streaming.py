@@ -60,6 +60,7 @@ def piped(mapper: str, reducer: str) -> bytes:
 # Output of executables ---------------------------------------------------------------------------
 
 
+@pytest.mark.max_cases(slow=5)
 @pytest.mark.parametrize(
     ("mapper", "reducer"),
     [(WORDS, SUM), ("tr ' ' '\\n'", "uniq -c"), (WORDS.replace("\\t1", '\\t" NR "\\t'), LIST)],
@@ -340,6 +341,7 @@ FAILURES = {
 }
 
 
+@pytest.mark.max_cases(slow=8)
 @pytest.mark.parametrize("size", [20, 200_000], ids=["little", "much"])
 @pytest.mark.parametrize(("command", "message"), FAILURES.values(), ids=FAILURES)
 def test_error_describes_how_the_executable_failed(

@@ -48,6 +48,7 @@ def test_numbers_depend_on_the_items(name):
     assert set(numpy.ravel(low)).isdisjoint(numpy.ravel(high))
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", PIPELINES)
 def test_runners_draw_the_same_numbers(name):

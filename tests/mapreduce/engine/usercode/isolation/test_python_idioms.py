@@ -175,6 +175,7 @@ def temporary(monkeypatch):
         yield Path(folder)
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("start", STARTS)
 def test_process_pool_runs_functions_and_methods_of_a_job_file(start, capfd, temporary):
     assert run_source(one_process, POOLS.format(start=start), "range:2") == SQUARES
@@ -182,6 +183,7 @@ def test_process_pool_runs_functions_and_methods_of_a_job_file(start, capfd, tem
     assert not list(temporary.iterdir())
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("start", STARTS)
 def test_process_pool_runs_functions_and_methods_of_the_main_program(start):
     # With -c, the program has no source file, as in a notebook.

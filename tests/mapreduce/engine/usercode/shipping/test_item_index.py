@@ -75,7 +75,7 @@ def test_bytes_fetched_for_a_block_do_not_grow_with_the_input(tmp_path, blocks, 
         assert 37_000 < sent.store.fetched_bytes < 41_000 + 3 * CHUNK_BYTES
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_many_small_blocks_in_any_order_fetch_the_file_once(tmp_path: Path) -> None:
     rows = random_rows(10_000, 100)
     sent = Sent(Items(rows, 1), tmp_path)
@@ -141,7 +141,7 @@ def test_replaced_items_are_refused(tmp_path: Path, change: str) -> None:
         sent.block(5)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_cluster_job_reads_items_from_a_partial_copy(common_cluster, tmp_path) -> None:
     def with_fetched_files(key, row):
         from mapreduce import context
@@ -158,7 +158,7 @@ def test_cluster_job_reads_items_from_a_partial_copy(common_cluster, tmp_path) -
     assert all(".partial" in names and len(names) == 3 for _, names in pairs)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_tasks_with_unchanged_blocks_are_reused_on_a_cluster(common_cluster) -> None:
     def first_bytes(key, row):
         yield key, row[:4]

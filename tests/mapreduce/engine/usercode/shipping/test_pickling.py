@@ -126,6 +126,7 @@ from urllib.parse import urlsplit as library
 """
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("module", ["__main__", "cached"])
 def test_functions_with_functools_caches_work_after_pickling(tmp_path: Path, module: str) -> None:
     send = """
@@ -258,6 +259,7 @@ def beside_the_program(tmp_path: Path, _: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     ("place", "is_installed"),
     [

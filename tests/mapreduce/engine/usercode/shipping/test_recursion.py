@@ -39,6 +39,7 @@ def test_job_started_during_import_fails_with_advice_to_add_a_main_guard(tmp_pat
     assert (tmp_path / "imports").read_text() == "xx"
 
 
+@pytest.mark.long
 def test_non_recursive_jobs_started_during_import_succeed(tmp_path: Path) -> None:
     top_level = "run(double, runner='inline')\nrun(abs)"
     done = run_python(tmp_path, top_level, "import scores; print(scores.run(scores.double))")

@@ -23,6 +23,7 @@ VERSIONS = {
 }
 
 
+@pytest.mark.max_cases(slow=8)
 @pytest.mark.parametrize(
     ("version", "name"),
     [(version, name) for version, stored in VERSIONS.items() for name in stored["jobs"]],

@@ -66,6 +66,7 @@ assert [type(one) for one in found] == [tuple, str, str, tuple], found
 """
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("first_line", ["", "from __future__ import annotations"])
 def test_pickled_msgspec_structs_keep_their_fields_options_and_methods(tmp_path, first_line):

@@ -246,7 +246,7 @@ DETECTED_EDITS: Mapping[str, tuple[str, Case]] = {
 }
 
 
-@pytest.mark.max_cases(slow=12)
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", DETECTED_EDITS)
 def test_map_fingerprint_reports_edits_but_ignores_the_folder_and_run(
@@ -287,7 +287,7 @@ IRRELEVANT_EDITS: Mapping[str, Case] = {
 }
 
 
-@pytest.mark.max_cases(slow=7)
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", IRRELEVANT_EDITS)
 def test_edit_unreachable_from_the_mapper_keeps_the_map_fingerprint(

@@ -91,6 +91,7 @@ job = Job("job", steps=[first, Step(inputs=inputs, reducer=Last, do_hash=lambda 
 """
 
 
+@pytest.mark.max_cases(slow=4)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new", "changed"),
@@ -152,6 +153,7 @@ SCRIPTS = {
 }
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "maps", "reduce"),
@@ -184,6 +186,7 @@ BESIDE = {
 }
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("is_absolute", [False, True])
 def test_scripts_fingerprint_includes_what_the_modules_beside_it_use(
@@ -202,6 +205,7 @@ def test_scripts_fingerprint_includes_what_the_modules_beside_it_use(
     assert {Path(path).name for path in step.maps[0].named} == {"rates.db"}
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "change"),
@@ -308,6 +312,7 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return folder
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize(("name", "counts"), [("stemming", 1), ("suffixes", 1), ("plots", 0)])
 def test_fingerprint_includes_a_library_and_its_required_dependencies(
@@ -406,6 +411,7 @@ def test_code_digest_includes_the_exception_table() -> None:
     assert Digests(repr).of("", code) != Digests(repr).of("", other)
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("source", ["do_hash = hash", "do_hash = lambda key: hash(key)"])
 def test_fingerprint_includes_the_hash_seed_only_where_hash_is_called(

@@ -35,6 +35,7 @@ DAMAGES = {
 }
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.guarantee("an entry of the cache is damaged")
 @pytest.mark.slow
 @pytest.mark.parametrize("damage", DAMAGES)
@@ -51,7 +52,7 @@ def test_corrupt_cache_entries_are_recomputed_and_replaced(
     assert project.run().tasks == NONE
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_unchanged_job_needs_only_the_cache_entries_of_its_final_output(
     project: Project, cache: Path, tmp_path: Path
 ) -> None:
@@ -180,7 +181,7 @@ def test_invalid_cache_age_limit_is_refused(
         project.run()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_concurrent_runs_give_correct_results_while_the_cache_is_cleared(project: Project) -> None:
     job = Job("copy", reducers=2, combine_files=False)
     expected = list(job.run(project.inputs, runner="inline"))

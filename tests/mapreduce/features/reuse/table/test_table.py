@@ -96,6 +96,7 @@ def project(tmp_path, kind, place, runner, machine):
     project.stop_kernel()
 
 
+@pytest.mark.max_cases(slow=3)
 @table(cells(KINDS), in_ci=6)
 def test_run_with_reuse_equals_a_fresh_run_after_a_change(project, kind, place, runner, capfd):
     first = project.run("reuse")
@@ -119,6 +120,7 @@ def test_run_with_reuse_equals_a_fresh_run_after_a_change(project, kind, place, 
         assert kind.cause in changed.notes, f"cause: {changed.notes}"
 
 
+@pytest.mark.max_cases(slow=1)
 @table(cells(HARMLESS), in_ci=2)
 def test_map_task_is_reused_after_a_harmless_change(project):
     first = project.run("reuse")
@@ -147,6 +149,7 @@ def test_reuse_despite_changes_keeps_results_of_older_code_for_one_run(project):
     assert project.run("reuse").values == ["new"]
 
 
+@pytest.mark.long
 @table(for_job_files("input file", "parameter", "variable", "file that a task opens"), in_ci=1)
 def test_reuse_despite_changes_notices_changed_data(project):
     project.run("reuse")
