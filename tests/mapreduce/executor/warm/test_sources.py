@@ -15,8 +15,6 @@ from mapreduce.executor.warm import sources
 from mapreduce.executor.warm.sources import Sources
 from tests.mapreduce.executor.warm.notebook import Notebook
 
-pytestmark = pytest.mark.slow
-
 HIDDEN_PATH = "bytes([113, 122]).decode()"
 """An expression for the path `qz` that does not contain the path as a string literal."""
 
@@ -62,6 +60,7 @@ def test_change_to_file_read_by_a_native_library_invalidates_a_kept_result(
         assert kept_value(notebook) == value
 
 
+@pytest.mark.slow
 def test_creating_a_path_passed_to_ctypes_invalidates_a_kept_result(notebook: Notebook):
     for path, file in [
         ("os.path.join(os.getcwd(), path)", "qz"),
@@ -75,6 +74,7 @@ def test_creating_a_path_passed_to_ctypes_invalidates_a_kept_result(notebook: No
         Path(file).unlink()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["wal", "delete"])
 def test_change_to_sqlite_database_invalidates_a_kept_result(notebook: Notebook, mode):
     connect = "sqlite3.connect(f'file:{path}?mode=ro', uri=True)"
@@ -94,6 +94,7 @@ def test_change_to_file_with_lock_suffix_invalidates_a_kept_result(tmp_path):
     assert not noted.is_current()
 
 
+@pytest.mark.slow
 def test_written_and_unrelated_files_do_not_invalidate_a_kept_result(notebook: Notebook):
     define(notebook, "pathlib", "(pathlib.Path.cwd().resolve() / 'log').write_text('loaded')")
     first = notebook.run("load()")
