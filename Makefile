@@ -9,7 +9,7 @@ SHORT :=
 TESTS :=
 EXAMPLES ?= $(if $(SHORT),25,20000)
 MINUTES ?= 60
-PROCESSES ?= $$($(BIN)/python -m tests.support.processes)
+PROCESSES ?= $$(PRETEND_CORES=0 $(BIN)/python -m tests.support.processes)
 VENV := .venv
 BIN := $(VENV)/bin
 READY := $(VENV)/installed
@@ -30,13 +30,14 @@ step = printf '%s ' '$(1)'; \
 
 PIP := $(BIN)/python -m pip --disable-pip-version-check install --constraint constraints.txt --no-compile
 # $(call libraries,EXTRAS) installs only dependencies, because '.[EXTRAS]' would recompile the core.
-# Unlike pip, compileall uses all cores and skips tests. Its errors are ignored, because some files
-# are written for other Python versions.
+# Unlike pip, compileall uses all cores, and skips large packages of which little is ever imported.
+# Its errors are ignored, because some files are written for other Python versions.
+SELDOM_IMPORTED := tests|Cython|dask|debugpy|huggingface_hub|moto|mypy|mypyc|onnxruntime|playwright|pyspark|scipy|sklearn
 libraries = $(BIN)/python -c 'import sys, tomllib; \
 	project = tomllib.load(sys.stdin.buffer)["project"]; extras = project["optional-dependencies"]; \
 	print(*sum((extras[name] for name in sys.argv[1:]), project["dependencies"]), sep="\n")' \
 	$(1) <pyproject.toml >$@.txt && $(PIP) --requirement $@.txt && \
-	{ $(BIN)/python -m compileall -qq -j 0 -x /tests/ $(VENV)/lib || true; }
+	{ $(BIN)/python -m compileall -qq -j 0 -x '/($(SELDOM_IMPORTED))/' $(VENV)/lib || true; }
 
 .PHONY: help install install-large core demo docs test test-spawn test-python test-lowest test-newest test-storage-newest test-from-source test-rest test-all test-more test-long coverage check lint types simulate simulate-jobs faults fuzz fuzz-core soak systems counts bench picture clean
 
@@ -90,7 +91,7 @@ docs: $(SPHINX)  ## Build the manual as a website in build/site; fail on any war
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(PROCESSES) --dist loadfile
 QUICK := not slow and not faults and not systems and not long
 
-test: $(DEVELOPERS)  ## Run the quick tests, in about 3.5 minutes on two cores (PROCESSES=n)
+test: $(DEVELOPERS)  ## Run the quick tests, in about 2.5 minutes on two slow cores (PROCESSES=n)
 	$(PYTEST) -m '$(QUICK)'
 
 test-spawn: $(DEVELOPERS)  ## Run the quick tests, with servers and commands started as new processes instead of forks

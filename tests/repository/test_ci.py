@@ -43,7 +43,7 @@ def test_only_the_long_part_installs_the_programs_for_long_tests(run):
 
 def test_ci_run_over_its_time_budget_warns_but_passes(run):
     assert "budget" not in run().stdout
-    late = run(SECONDS="3001")  # bash's elapsed-time counter starts at this value
+    late = run(SECONDS="86400")  # bash's elapsed-time counter starts at this value
     assert late.returncode == 0 and "over the budget" in late.stdout
 
 
