@@ -41,6 +41,7 @@ def check(
         violations += invented_values(key, writes, gets, copies[key])
         current_gets = [get for get in gets if not history.may_be_stale(get)]
         violations += lost_writes(key, writes, current_gets, owners[key], w)
+        violations += hidden_writes(key, writes, current_gets, history)
         violations += resurrected(key, writes, current_gets, owners[key], w)
         violations += read_again(key, writes, current_gets, owners[key], w)
         violations += written_twice(key, writes, gets)
@@ -119,6 +120,19 @@ def lost_writes(
             if missing >> number & 1 and must_be_seen and ended_before(op, get):
                 text = f"{op} was acknowledged, but {get} does not include it: {shown(get)}"
                 yield Violation("lost write", key, text)
+
+
+def hidden_writes(
+    key: str, writes: Writes, gets: Iterable[Operation], history: History
+) -> Iterator[Violation]:
+    """Check that a get misses no write while all owners are up, however many refuse writes."""
+    for get in gets:
+        missing = ~writes.accounted(get)
+        for number, op in enumerate(writes.all):
+            is_missed = missing >> number & 1 and op.succeeded and ended_before(op, get)
+            if is_missed and history.owners_were_up(op, get):
+                text = f"all owners were up, but {get} does not include {op}: {shown(get)}"
+                yield Violation("hidden write", key, text)
 
 
 def resurrected(

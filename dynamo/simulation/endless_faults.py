@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from dynamo.disk.contract import COPIES, HINTS, key_of_copy, owner_and_key_of_hint
-from dynamo.protocol.messages import Item, Put, PutReply
+from dynamo.protocol.messages import ErrorReply, Item, Put, PutReply
 from dynamo.simulation.caller import Caller
 from dynamo.simulation.checkers import unfinished_changes
 from dynamo.simulation.world import Machine, World
@@ -84,7 +84,10 @@ class EndlessFaults:
                 yield Violation("stuck copy", key, f"{name} has not handed it off")
 
     def refused_puts(self) -> Iterator[Violation]:
-        """Put new keys, each with the highest W that the nodes with free space can meet."""
+        """Put new keys, each with the highest W that the nodes with free space can meet.
+
+        If the full owners of a key form a read quorum, the put must fail and name their disks.
+        """
         world = self._world
         # Failure domains restrict the fallbacks, and an application competes for the limits.
         if world.plan.hosts or world.plan.application or any(unfinished_changes(world.cluster)):
@@ -98,7 +101,12 @@ class EndlessFaults:
             others = set(world.cluster.ring_state.live).difference(owners, self._full)
             w = min(len(owners), len(writable) + sum(map(self._accepts_hints, others)))
             reply = caller.call(writable[0], Put, (Item(key, b"1"),), world.wall, w=w)
-            if not isinstance(reply, PutReply):
+            full = set(owners).difference(writable)
+            if w > len(writable) and len(full) >= world.plan.settings.read_quorum(len(owners)):
+                detail = reply.detail if isinstance(reply, ErrorReply) else ""
+                if not all(f"the disk of {name} is full" in detail for name in full):
+                    yield Violation("hidden write", key, f"{sorted(full)} are full, but: {reply}")
+            elif not isinstance(reply, PutReply):
                 yield Violation("refused put", key, f"{w} nodes can store it, but: {reply}")
 
     def _accepts_hints(self, name: str) -> bool:

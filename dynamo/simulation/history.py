@@ -1,6 +1,7 @@
 """The record of a simulated run: all client operations, their results, and all clock errors."""
 
 import math
+from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
@@ -170,6 +171,8 @@ class History:
     old_disk_served_at: list[float] = field(default_factory=list)
     """The times at which a node served from an old disk, because no member had answered it."""
     crashed_at: list[float] = field(default_factory=list)
+    down_at: dict[str, list[float]] = field(default_factory=lambda: defaultdict(list))
+    """For each node, the times at which it crashed or another node considered it down."""
     changed_at: list[float] = field(default_factory=list)
     """When membership changes were committed."""
     clocks: Clocks = field(default_factory=Clocks)
@@ -228,6 +231,13 @@ class History:
         """
         ended_at = read.ended_at or math.inf
         return any(read.began_at <= at <= ended_at for at in self.old_disk_served_at)
+
+    def owners_were_up(self, write: Operation, read: Operation) -> bool:
+        """Return whether all owners of a key were up from the start of `write` until `read`."""
+        for times in (self.down_at[node] for owners in write.lists for node in owners):
+            if bisect_left(times, write.began_at) < bisect_left(times, read.ended_at or math.inf):
+                return False
+        return bool(write.lists)
 
     def of_kind(self, *kinds: Kind) -> Iterable[Operation]:
         return (operation for operation in self.operations if operation.kind in kinds)

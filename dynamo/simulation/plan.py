@@ -327,7 +327,8 @@ class Plan:
     def with_endless_faults(self) -> "Plan":
         """Return a variant with many keys, in which some disks stay full or one stays slow."""
         draw = stream(self.seed, "endless")
-        full = draw.choice((0, 1, 1, 2, self.nodes))
+        several = stream(self.seed, "full disks").randrange(2, self.nodes)
+        full = draw.choice((0, 1, 1, several, self.nodes))
         if self.settings.timeout_s < Plan.settings.timeout_s:
             full = max(full, 1)  # no request could wait for a slow disk
         return replace(

@@ -22,6 +22,7 @@ from dynamo.protocol.messages import (
     Progress,
     Put,
     Request,
+    RequestLost,
 )
 from dynamo.protocol.node import Node, StepResult
 from dynamo.simulation import read_checks, tree_checks
@@ -152,6 +153,7 @@ class Machine:
         if self.node is None:
             return
         self.check_trees()
+        self._world.history.down_at[self.name].append(self._clock.now)
         committing = self._committing
         if committing is not None and self._can_commit and self._random.random() < 0.5:
             self.disk.commit(committing.writes, sync=committing.sync, use_reserve=True)
@@ -223,7 +225,7 @@ class Machine:
         """Make commits fail as on a full disk. With `has_reserve`, deletes remain possible."""
         self._full = True
         if has_reserve:
-            self.disk.full = "the disk is full"
+            self.disk.full = f"the disk of {self.name} is full"
         self.note("has a full disk")
 
     @property
@@ -314,7 +316,7 @@ class Machine:
     def _make_node(self) -> None:
         self._watch = self.make_watch()
         self._read_only = self._full
-        read_only = "the disk is full" if self._full else ""
+        read_only = f"the disk of {self.name} is full" if self._full else ""
         incarnation = self.draw_incarnation()
         disk = cast(MemoryDisk, self.bad_blocks) if self._world.plan.bad_blocks else self.disk
         self.node = self._world.make_node(self.name, disk, incarnation, read_only)
@@ -369,7 +371,7 @@ class Machine:
             return
         if self._watch:
             step = self._watch.with_probe(step, self._now)
-        self._note_members_down(self.node)
+        self._note_members_down(self.node, envelopes)
         self._check_fetches(self.node, step)
         self._work_s = self.work_s(envelopes, step)
         self.node.admission.on_step(self._work_s, self._now)
@@ -495,8 +497,11 @@ class Machine:
             self._wake_at = None
             self._step_in_time()
 
-    def _note_members_down(self, node: Node) -> None:
+    def _note_members_down(self, node: Node, envelopes: Iterable[Envelope]) -> None:
         before = self._up
+        silent = [lost.sender for lost in envelopes if type(lost.message) is RequestLost]
+        for name in (*silent, *set(node.view.members).difference(before)):
+            self._world.history.down_at[name].append(self._clock.now)
         self._up = node.members.up
         if before is not self._up:
             for name, is_up in node.members.status().items():

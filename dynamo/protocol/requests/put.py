@@ -40,10 +40,11 @@ class PendingPut(PendingRequest):
     its copy is in flight. So the put stays pending after the reply, until every owner has
     stored the copy or has a hint waiting for it.
 
-    An owner with a read-only disk, and a fallback that refuses for any reason, are treated as down
-    for this put. So is an owner whose disk hangs, but the copy is resent to that owner for as long
-    as the quorum is incomplete. An owner that refuses for another reason, such as a full queue, is
-    only asked again, because gets could miss a put that relies on fallbacks.
+    A fallback also stands in for an owner with a read-only disk, and for another fallback that
+    refuses for any reason. The same is true for an owner whose disk hangs or whose copy is corrupt,
+    but the copy is resent to that owner for as long as the quorum is incomplete. An owner that
+    refuses for another reason, such as a full queue, is only asked again. `WriteQuorum` decides
+    whether a fallback counts towards W.
     """
 
     def __init__(self, ctx: RequestContext) -> None:
@@ -77,9 +78,10 @@ class PendingPut(PendingRequest):
         lists = []
         for ring in self._view.rings:
             needed = self._put.w or ring.quorum(self._ctx.settings.w, self._n)
+            read_quorum = ring.quorum(self._ctx.settings.r, self._n)
             for key in self._keys:
                 nodes = ring.preference_list(key, ring.capped(self._n))
-                lists.append(Owners(nodes, min(needed, len(nodes)), ring.domains))
+                lists.append(Owners(nodes, min(needed, len(nodes)), ring.domains, read_quorum))
         return lists
 
     def _placements(self, up: Collection[str]) -> list[Placement]:
@@ -93,6 +95,11 @@ class PendingPut(PendingRequest):
         if self._refusals or self._corrupt or self._hung:
             up = up - self._refusals.keys() - self._corrupt - self._hung.keys()
         return up
+
+    @property
+    def _refusing(self) -> set[str]:
+        """The nodes that can't store the copy now, but may answer reads."""
+        return {*self._refusals, *self._corrupt, *self._hung} & self._ctx.members.up
 
     def start(self, now: float) -> Iterable[Envelope]:
         if self._cannot_reach(now):
@@ -212,11 +219,13 @@ class PendingPut(PendingRequest):
         if not down and not self._refusals:
             return False
         places = self._placements(up - self._refusals.keys())
-        return self._ctx.cannot_reach(quorum.missing(places), down, now)
+        missing = quorum.missing(places, up & self._refusals.keys())
+        return self._ctx.cannot_reach(missing, down, now)
 
     def _quorum_failed(self, now: float) -> Envelope:
         refusals = self._busy | self._refusals | self._hung | corrupt_on(self._corrupt)
-        return self._ctx.quorum_failed(*self._quorum.shortfall(self._writable), now, refusals)
+        shortfall = self._quorum.shortfall(self._writable, self._refusing)
+        return self._ctx.quorum_failed(*shortfall, now, refusals)
 
     def on_wake(self, now: float) -> Iterable[Envelope]:
         quorum = self._quorum
@@ -260,7 +269,7 @@ class PendingPut(PendingRequest):
     def _answer_or_end(self) -> list[Envelope]:
         """Acknowledge the put once the quorum is complete. End it when no replica is awaited."""
         sent = []
-        if not self._answered and self._quorum.enough(self._writable):
+        if not self._answered and self._quorum.enough(self._writable, self._refusing):
             self._answered = True
             self._replica.acknowledge(self._put)
             reply = PutReply(0, self._quorum.answered, tuple(self._overtakers), self._rejected)

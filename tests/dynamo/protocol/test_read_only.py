@@ -22,6 +22,7 @@ from dynamo.protocol.messages import (
     Pong,
     Put,
     PutReply,
+    RequestLost,
     StoreCopies,
     StoreCopiesReply,
 )
@@ -206,6 +207,49 @@ def test_fallback_stores_a_hint_for_a_read_only_owner() -> None:
     bench.hears(StoreCopiesReply(id), sender=third)
     [done] = bench.hears(StoreCopiesReply(id, second), sender=fifth)
     assert done.message == PutReply(7, ("n1", third, fifth))
+
+
+def put_refused_by_two_of_five_nodes(reason: ErrorReason) -> tuple[Bench, int, list[Envelope]]:
+    """Let n2 and n3 refuse a put, and the fallbacks n4 and n5 store it.
+
+    Return the coordinator, the id of its requests, and what it has sent after the last hint.
+    """
+    bench = Bench(ring=ring_of(5))
+    key = key_owned_by(bench.ring, "n1", "n2", "n3", "n4", "n5")
+    id = bench.hears(Put(7, (Item(key, b"green"),), 1.0))[0].message.id
+    for owner, fallback in ("n2", "n4"), ("n3", "n5"):
+        hints = bench.hears(ErrorReply(id, reason, f"the disk of {owner}"), sender=owner)
+        assert receivers(hints) == [fallback]
+    assert bench.hears(StoreCopiesReply(id, "n2"), sender="n4") == []
+    return bench, id, bench.hears(StoreCopiesReply(id, "n3"), sender="n5")
+
+
+def test_put_fails_at_once_if_read_only_owners_could_answer_a_get_without_it() -> None:
+    _, _, [failed] = put_refused_by_two_of_five_nodes(ErrorReason.READ_ONLY)
+    assert isinstance(failed.message, ErrorReply)
+    assert failed.message.detail == "the disk of n2; the disk of n3"
+    assert (failed.message.needed, failed.message.answered) == (2, ("n1",))
+
+
+@pytest.mark.parametrize("reason", [ErrorReason.OVERDUE, ErrorReason.CORRUPT])
+def test_put_waits_for_one_of_two_owners_with_hanging_disks_or_corrupt_copies(
+    reason: ErrorReason,
+) -> None:
+    bench, id, sent = put_refused_by_two_of_five_nodes(reason)
+    assert sent == []
+    assert receivers(bench.at(0.6)) == ["n2", "n3"]
+    [done] = bench.hears(StoreCopiesReply(id), sender="n3")
+    assert isinstance(done.message, PutReply)
+
+
+def test_fallback_counts_if_one_owner_is_read_only_and_another_is_down() -> None:
+    bench = Bench(ring=ring_of(4))
+    key = key_owned_by(bench.ring, "n1", "n2", "n3")
+    id = bench.hears(Put(7, (Item(key, b"green"),), 1.0))[0].message.id
+    bench.hears(refused(id), sender="n2")
+    assert bench.hears(StoreCopiesReply(id, "n2"), sender="n4") == []
+    [done] = bench.hears(RequestLost(id), sender="n3")
+    assert done.message == PutReply(7, ("n1", "n4"))
 
 
 def test_put_fails_immediately_with_reasons_if_refusals_prevent_a_quorum() -> None:

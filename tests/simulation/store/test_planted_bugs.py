@@ -21,6 +21,7 @@ from dynamo.protocol.replica.replica import Replica
 from dynamo.protocol.replica.saved_trees import SavedTrees
 from dynamo.protocol.replica.trees import Trees
 from dynamo.protocol.requests import coordinator
+from dynamo.protocol.requests.quorum import Owners
 from dynamo.simulation.run import simulate
 
 SEEDS = range(1, 501)
@@ -126,6 +127,10 @@ def copying_skips_the_comparison(patch):
     patch.setattr(Exchange, "_on_copies", hasty)
 
 
+def fallbacks_count_for_owners_that_answer_reads(patch):
+    patch.setattr(Owners, "allows_write_without", lambda *arguments: True)
+
+
 BUGS = [
     (followed_put_ignores_newer_writes, "resurrected", 11),
     (followed_put_takes_a_later_timestamp, "reordered put", 7),
@@ -138,6 +143,7 @@ BUGS = [
     (bootstrapping_node_answers_by_digest, "incomplete fetch", 10),
     (waiting_put_succeeds_through_an_earlier_write, "unfounded success", 111),
     (copying_skips_the_comparison, "hidden copy", 4),
+    (fallbacks_count_for_owners_that_answer_reads, "hidden write", 4),
 ]
 
 
