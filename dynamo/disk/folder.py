@@ -6,7 +6,8 @@ The folder may be a mount point, so it is never renamed, and nothing is created 
     values/                    its large records: see `dynamo.disk.value_files`
     LOCK                       locked by the process that has the database open
     damaged-TIME/              a database that could not be opened
-    RECORDS-LOST, TWO-LOGS     markers: see `dynamo.disk.losses`
+    RECORDS-LOST, TORN-LOG,
+    TWO-LOGS                   markers: see `dynamo.disk.losses`
     OUTDATED                   a marker: see `dynamo.disk.outdated`
     CORRUPT-BLOCK              a marker: the database has a block that can't be read
     orphaned-TIME/             value files whose records were lost

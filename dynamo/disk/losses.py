@@ -6,7 +6,8 @@ start of its bootstrap (`dynamo.protocol.replica.bootstrap`).
 
 A truncated log is not detected here, because a power failure leaves the same traces.
 
-The records that remain after a loss are outdated: see `dynamo.disk.outdated`.
+The records that remain after a loss are outdated (`dynamo.disk.outdated`), unless only the end of
+the log was torn (`dynamo.disk.torn_logs`).
 """
 
 import logging
@@ -22,6 +23,8 @@ from dynamo.system import lookup
 log = logging.getLogger("dynamo.disk")
 
 MARKER = Marker("RECORDS-LOST")
+TORN = Marker("TORN-LOG")
+"""Records that the end of a log was cut off. Without `MARKER`, nothing else was lost."""
 GAP = Marker("TWO-LOGS")
 """Records that `may_have_gap` was true. It is deleted once the saved hash trees are invalidated."""
 _BEING_CREATED = b"MANIFEST-000001\n"

@@ -44,6 +44,7 @@ def cut_torn_ends(folder: Path) -> bool:
     """Truncate the damaged logs in `folder`, and return whether there were any.
 
     If a log has an intact write after its damage, nothing is changed, and the result is False.
+    Each log is judged alone, because an engine does not sync a log when it begins the next log.
     """
     intact_bytes = {}
     for path in _logs(folder):

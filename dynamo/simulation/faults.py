@@ -55,6 +55,7 @@ class Faults:
             "restarts": self._restart,
             "outages": self._outage,
             "blackouts": self._blackout,
+            "torn_logs": self._tear_logs,
             "cuts": self._cut,
             "splits": self._split,
             "one_way_cuts": self._one_way_cut,
@@ -144,6 +145,15 @@ class Faults:
     def _blackout(self, random: Random) -> None:
         for machine in self._world.machines.values():
             self._stop(machine, random.random())
+
+    def _tear_logs(self, random: Random) -> None:
+        self._blackout(random)
+        share = random.choice((0.7, 1.0))
+        for machine in self._world.machines.values():
+            if random.random() < share and not machine.disk.needs_rebuild:
+                machine.disk.crash()
+                machine.disk.is_torn = machine.disk.needs_rebuild = True
+                machine.note("has a torn log")
 
     def _stop(self, machine: Machine, for_s: float) -> None:
         self._world.history.crashed_at.append(self._clock.now)

@@ -18,6 +18,7 @@ FAULTS = {
     "restarts": "a machine restarts; half of the time it must hash its trees again",
     "outages": "a machine is down long enough for the others to notice",
     "blackouts": "all machines crash at the same time",
+    "torn_logs": "the power of all machines fails, and most or all logs have a torn end",
     "cuts": "a node is cut off from all others",
     "cut_handoffs": "a node is cut off just when it begins to hand off pieces",
     "splits": "the nodes are divided into two groups that can't reach each other",
@@ -75,6 +76,8 @@ LARGE_VALUES_EVERY = 2
 """One seed in this many treats some or all records as large."""
 ONE_REPLICA_EVERY = 12
 """One seed in this many has a single replica of large values, unless its faults need more."""
+TORN_EVERY = 10
+"""One seed in this many has torn logs, unless it has corrupt blocks."""
 LARGE_EVERY = 19
 """One seed in this many has more than ten nodes, unless it reaps tombstones or loses hosts."""
 
@@ -122,6 +125,7 @@ class Plan:
     """The maximum extra delay of a message that the fault `slow` affects."""
     crashes: int = 0
     blackouts: int = 0
+    torn_logs: int = 0
     cuts: int = 0
     faults_last_s: float = 3.0
     """The length of the period, from the start of the run, in which faults are scheduled."""
@@ -223,6 +227,9 @@ class Plan:
             plan = plan.with_tiny_limits()
         if seed % BAD_BLOCKS_EVERY == 0 and not (plan.lost_domains or plan.absent_disks):
             plan = plan.with_bad_blocks()
+        if seed % TORN_EVERY == 3 and not plan.bad_blocks:
+            # Torn owners can't rule out a write of which only a corrupt copy remains.
+            plan = replace(plan, torn_logs=2, bit_flips=0)
         if seed % LARGE_VALUES_EVERY == 0:
             plan = replace(plan, large_bytes=stream(seed, "large values").choice((0, 0, 60)))
         needs_replicas = plan.hosts or plan.absent_disks or plan.bad_blocks or plan.late_losses

@@ -398,6 +398,7 @@ class Machine:
         self.note("refuses its outdated disk")
         self._end_process()
         self.disk.is_outdated = self.disk.needs_rebuild = True
+        self.disk.is_torn = False
         self.on_refused()
 
     def _note_old_disk(self, node: Node) -> None:

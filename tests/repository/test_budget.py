@@ -23,6 +23,7 @@ GUARANTEES = {
     "a disk is slow",
     "a disk is full",
     "a node crashes in a commit",
+    "the power fails",
     "a disk is lost",
     "a disk is an old copy",
     "several disks are absent",

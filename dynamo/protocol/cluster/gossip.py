@@ -360,7 +360,7 @@ class Gossiper(Requester):
                 self.refuse()  # without the merge, which would hide the finding from the next start
                 return
             self._on_other_disk(mine, _owned(merged.ring_state.writing, me))
-        elif not self._has_heard_peer and self._lacks_any():
+        elif not self._has_heard_peer and self._bootstrapping():
             self._rebuild_forgotten(merged.ring_state)
         self._update(merged)
         if self._view.cluster != before:

@@ -30,9 +30,14 @@ class Abstentions:
         except CorruptData:
             return list(range(self._view.partitions))
 
-    def begin(self, partitions: Iterable[int]) -> None:
+    def begin(self, partitions: Iterable[int], *, keeps_records: bool = False) -> None:
+        """Stop voting in `partitions`, and discard their Paxos records unless `keeps_records`.
+
+        A disk with a torn log must keep its records, because the logs of all owners may be torn.
+        """
         for partition in partitions:
-            self._records.discard(partition)
+            if not keeps_records:
+                self._records.discard(partition)
             self._staging.put(abstention_key(partition), b"", durable=True)
             self._synced[partition] = set()
 

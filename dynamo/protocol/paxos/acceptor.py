@@ -104,7 +104,7 @@ class Acceptor:
         if not self._knows_its_disk():
             return f"{me} has reached no other member since it started"
         if awaited := self._abstentions.awaited(partition):
-            return f"{me} has a new disk, and must first copy from {listed(awaited)}"
+            return f"{me} may have lost records, and must first copy from {listed(awaited)}"
         # A future owner may vote while it bootstraps, because until it has finished, each round
         # also needs a majority of the old owners.
         serves_reads = me in view.ring.partition_owners(partition, view.ring.n)

@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from dynamo.disk import outdated, torn_logs
+from dynamo.disk import losses, outdated, torn_logs
 from dynamo.disk.contract import CLUSTER, Write
 from dynamo.disk.folder import CORRUPT_BLOCK, database_files
 from dynamo.errors import CorruptData, NodeFailed
@@ -44,8 +44,22 @@ def test_torn_end_of_the_log_is_not_a_loss(engine, tmp_path, size_bytes, filler)
     folder = crashed(engine, tmp_path, size_bytes)
     overwrite(folder, -size_bytes // 2, filler(size_bytes // 2 + 4096))
     with closing(engine(folder)) as disk:
-        assert not disk.is_outdated
+        assert disk.is_torn and not disk.is_outdated
         assert disk.get(b"18") and not disk.get(b"19")
+
+
+@pytest.mark.parametrize("has_earlier_loss", [False, True])
+def test_torn_end_is_remembered_and_hides_no_other_loss(engine, tmp_path, has_earlier_loss):
+    folder = crashed(engine, tmp_path)
+    overwrite(folder, -100, b"torn")
+    if has_earlier_loss:
+        losses.MARKER.create(folder)
+    engine(folder).close()
+    with closing(engine(folder)) as disk:
+        assert (disk.needs_rebuild, disk.is_torn) == (True, not has_earlier_loss)
+        disk.confirm_rebuild()
+    with closing(engine(folder)) as disk:
+        assert not disk.needs_rebuild and not disk.is_torn
 
 
 @pytest.mark.max_cases(slow=1)
@@ -67,7 +81,7 @@ def test_damage_before_an_intact_write_makes_the_database_outdated(
     overwrite(folder, log.read_bytes().index(random.Random(write).randbytes(8)), b"damage")
     for _ in range(2):  # the first opening replaces the log
         with closing(engine(folder)) as disk:
-            assert disk.is_outdated and disk.needs_rebuild
+            assert disk.is_outdated and disk.needs_rebuild and not disk.is_torn
 
 
 @pytest.mark.max_cases(slow=1)

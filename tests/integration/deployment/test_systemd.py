@@ -154,11 +154,19 @@ def reboot_as_on_the_page(machine: VirtualMachine) -> None:
         machine.run(line)
 
 
+def tear_the_end_of_the_log(machine: VirtualMachine) -> None:
+    """Pause the node, and leave a half-written record, as ext4 seldom does by itself."""
+    machine.run("systemctl kill --signal STOP dynamo-node@n1")
+    machine.run("log=$(ls /var/lib/dynamo/n1/*.log | tail -n 1)")
+    machine.run('echo "the start of a write" >> $log && truncate --size +4096 $log && sync $log')
+
+
 def cut_power_during_a_job(machine: VirtualMachine) -> None:
     machine.run("mapreduce new_job waiting waiting.py --input /uploads -o /out/user --reducers 0")
     machine.run("mapreduce run_job waiting")
     wait_for(machine, "test -e /home/mapreduce/task-started")
     machine.run("dynamo put shape round")
+    tear_the_end_of_the_log(machine)
     machine.cut_power()
     machine.power_on()
     machine.wait_for_shell()
@@ -183,5 +191,6 @@ def test_services_keep_data_and_jobs_through_a_reboot_and_a_power_failure(machin
     machine.run("mapreduce keys rotate --now")
     cut_power_during_a_job(machine)
     assert machine.run("dynamo get shape") == "round"
+    machine.run("journalctl --boot --unit dynamo-node@n1 | grep 'dropped damaged records'")
     machine.run("mapreduce status waiting --wait")
     assert machine.run("mapreduce output waiting") == "account\tmapreduce"

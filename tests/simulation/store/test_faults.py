@@ -39,6 +39,7 @@ def notes(world: World) -> list[str]:
         ("restarts", "loses its saved hash trees", "starts"),
         ("outages", "crashes", "starts"),
         ("blackouts", "crashes", "starts"),
+        ("torn_logs", "has a torn log", "starts"),
         ("cuts", "is cut off", "no longer: is cut off"),
         ("splits", "are cut off from", "no longer: "),
         ("one_way_cuts", "receives nothing from", "no longer: receives nothing from"),

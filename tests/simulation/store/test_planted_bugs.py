@@ -9,6 +9,7 @@ from heapq import heappop
 import msgspec
 import pytest
 
+from dynamo.disk.contract import MemoryDisk
 from dynamo.disk.write_batch import WriteBatch
 from dynamo.net.client import direct_reads, router
 from dynamo.net.client.calls import Operation
@@ -131,6 +132,10 @@ def fallbacks_count_for_owners_that_answer_reads(patch):
     patch.setattr(Owners, "allows_write_without", lambda *arguments: True)
 
 
+def torn_log_counts_as_a_lost_disk(patch):
+    patch.setattr(MemoryDisk, "is_torn", property(lambda disk: False, lambda disk, value: None))
+
+
 BUGS = [
     (followed_put_ignores_newer_writes, "resurrected", 11),
     (followed_put_takes_a_later_timestamp, "reordered put", 7),
@@ -143,7 +148,8 @@ BUGS = [
     (bootstrapping_node_answers_by_digest, "incomplete fetch", 10),
     (waiting_put_succeeds_through_an_earlier_write, "unfounded success", 111),
     (copying_skips_the_comparison, "hidden copy", 4),
-    (fallbacks_count_for_owners_that_answer_reads, "hidden write", 4),
+    (fallbacks_count_for_owners_that_answer_reads, "hidden write", 229),
+    (torn_log_counts_as_a_lost_disk, "no answer", 13),
 ]
 
 

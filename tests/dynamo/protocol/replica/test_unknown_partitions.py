@@ -21,7 +21,7 @@ from dynamo.protocol.messages import (
 from dynamo.protocol.node import Node
 from dynamo.values.cluster import Delta, initial_state
 from tests.dynamo.protocol.bench import Bench, cluster_of, key_owned_by
-from tests.dynamo.protocol.benches import COMPARING, Benches, version
+from tests.dynamo.protocol.benches import COMPARING, Benches, change_ring, version
 
 
 class Cluster(Benches):
@@ -216,3 +216,76 @@ def test_a_copy_that_can_be_read_again_is_no_longer_called_corrupt():
         "waiting": 0,
         "waits_for": {},
     }
+
+
+# Torn logs ---------------------------------------------------------------------------------------
+
+
+def restart_with_torn_logs(cluster, *names):
+    for name in names:
+        disk = cluster[name].disk
+        disk.is_torn = disk.needs_rebuild = True
+        cluster.start(name, disk)
+        disk.confirm_rebuild()
+
+
+@pytest.mark.slow
+@pytest.mark.guarantee("the power fails")
+@pytest.mark.parametrize(
+    ("nodes", "n", "torn"), [(1, 1, 1), (2, 1, 2), (2, 2, 2), (3, 3, 2), (3, 3, 3), (5, 3, 5)]
+)
+def test_owners_with_torn_logs_merge_their_copies_and_serve(nodes, n, torn):
+    cluster = Cluster(nodes, n)
+    last_owner = cluster.ring.preference_list(cluster.key, n)[-1]
+    cluster.hold(cluster.key, version("only here", "y-1-1"), last_owner)
+    restart_with_torn_logs(cluster, *list(cluster.benches)[:torn])
+    cluster.run(4.0)
+    assert not any(bench.node.bootstrap.pending for bench in cluster.benches.values())
+    assert set(cluster.get()) == {b"kept", b"only here"}
+
+
+@pytest.mark.slow
+def test_torn_node_waits_for_the_owner_that_may_have_its_last_write():
+    cluster = Cluster()
+    cluster["n1"].node.replica.drop(cluster.key)
+    cluster["n1"].step()
+    cluster.down.add("n2")
+    restart_with_torn_logs(cluster, "n1")
+    cluster.run(8.0)
+    assert isinstance(cluster.get("n3"), ErrorReply)
+    cluster.down.clear()
+    cluster.run(4.0)
+    cluster.down.add("n2")
+    assert cluster.get("n3") == (b"kept",)
+
+
+@pytest.mark.slow
+def test_torn_log_does_not_complete_the_rebuild_of_an_empty_disk():
+    cluster = Cluster()
+    cluster.unmount("n1", "n2")
+    restart_with_torn_logs(cluster, "n1", "n2", "n3")
+    cluster.run(8.0)
+    assert set(cluster.unknown().values()) == {("n1", "n2")}
+
+
+def test_torn_node_keeps_its_paxos_promise_but_votes_only_after_copying():
+    cluster = Cluster()
+    cluster["n1"].node.records.promise(cluster.key, 7)
+    cluster["n1"].step()
+    cluster.down.add("n3")
+    restart_with_torn_logs(cluster, "n1")
+    cluster.run(2.0)
+    assert cluster["n1"].node.records.promised(cluster.key) == 7
+    assert "must first copy from n3" in cluster["n1"].node.acceptor.obstacle(cluster.key)
+
+
+@pytest.mark.slow
+def test_torn_node_copies_a_partition_that_it_gained_in_the_lost_end():
+    cluster = Cluster(2, n=1)
+    before_the_change = cluster["n2"].disk.snapshot()
+    change_ring(cluster, owners=("n2",) * 7 + ("n1",))
+    cluster.run(0.01)
+    cluster["n2"].disk.restore(before_the_change)
+    restart_with_torn_logs(cluster, "n2")
+    cluster.run(2.0)
+    assert cluster.ring.partition_of(cluster.key) in cluster.unknown()
