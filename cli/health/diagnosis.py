@@ -8,6 +8,7 @@ from dynamo.cli.health.problem import Problem, start
 from dynamo.cli.views import node_view
 from dynamo.config import ClusterConfig
 from dynamo.disk import outdated
+from dynamo.net.client import refusals
 
 
 def problems(observation: Observation, config: ClusterConfig) -> list[Problem]:
@@ -33,14 +34,18 @@ def tolerance(observation: Observation, config: ClusterConfig) -> str:
         return ""
     sentence: str = observation.ring["tolerance"]
     nodes = observation.nodes or {}
-    if node_view.unknown_partitions(node_view.answered(nodes)):
+    statuses = node_view.answered(nodes)
+    if node_view.unknown_partitions(statuses):
         return f"when no partition is unknown, {sentence}"
     absent = []
     if set(node_view.silent(nodes)) - non_members(observation):
         absent.append("nodes")
     if observation.masters is not None and len(observation.masters) < len(config.masters):
         absent.append("masters")
-    return f"when all {' and '.join(absent)} are up, {sentence}" if absent else sentence
+    conditions = [f"all {' and '.join(absent)} are up"] if absent else []
+    if any(status["anti_entropy"]["filling"] for status in statuses.values()):
+        conditions.append("no node is bootstrapping")
+    return f"when {' and '.join(conditions)}, {sentence}" if conditions else sentence
 
 
 def non_members(observation: Observation) -> set[str]:
@@ -98,16 +103,16 @@ def _store_problems(
         answers = {name: answer for name, answer in answers.items() if name not in hidden}
         yield from availability.problems(ring, statuses, hidden, config.timeout_s)
     for problem in node_problems.problems(answers, observation.refusals_of(config.node_addresses)):
-        yield _with_cause(problem, config) if problem.name == "node_down" else problem
+        if problem.name == "node_down" and _has_refused(problem.server, config):
+            lists = ring["preference_lists"] if isinstance(ring, Mapping) else ()
+            message = refusals.message(config, problem.server, answers, lists)
+            yield Problem.from_error("node_outdated", message, "", problem.server)
+        else:
+            yield problem
 
 
-def _with_cause(down: Problem, config: ClusterConfig) -> Problem:
-    """Replace `node_down` by `node_outdated` if the node's folder is here and says so."""
-    for node in config.nodes:
-        if node.name == down.server and outdated.has_refused(node.name, node.data):
-            refusal = outdated.refusal(node.name, node.data)
-            return Problem.from_error("node_outdated", refusal, "", node.name)
-    return down
+def _has_refused(name: str, config: ClusterConfig) -> bool:
+    return any(node.name == name and outdated.has_refused(name, node.data) for node in config.nodes)
 
 
 def _layout_problems(observation: Observation) -> Iterator[Problem]:

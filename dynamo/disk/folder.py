@@ -11,6 +11,7 @@ The folder may be a mount point, so it is never renamed, and nothing is created 
     OUTDATED                   a marker: see `dynamo.disk.outdated`
     CORRUPT-BLOCK              a marker: the database has a block that can't be read
     orphaned-TIME/             value files whose records were lost
+    .outdated-XXXX/            an outdated database that an operator has moved aside
 
 A conversion (`dynamo.disk.conversion`) writes a second database into a subfolder, whose name
 records the progress:
@@ -81,6 +82,11 @@ def move_aside(folder: Path) -> Path:
     sync_folder(aside)
     sync_folder(folder)
     return aside
+
+
+def set_aside_folders(folder: Path) -> list[Path]:
+    prefixes = ".outdated-", "damaged-", "orphaned-"
+    return sorted(path for path in lookup.entries(folder) if path.name.startswith(prefixes))
 
 
 def prepare_conversion(folder: Path) -> None:

@@ -2,13 +2,12 @@
 
 Such a database has lost its log, or is an old copy of the disk. It may contain values whose
 tombstones the other nodes have dropped. Nobody can tell such a value from the only copy of a write,
-so the node refuses to serve, and an operator decides (`dynamo.protocol.cluster.gossip`).
+so the node refuses to serve, and an operator decides (`dynamo.net.client.refusals`).
 
 The node never discards the database by itself, because all replicas may be outdated at once.
 """
 
 import contextlib
-import shlex
 from pathlib import Path
 
 from dynamo.disk.markers import Marker
@@ -20,19 +19,6 @@ ACCEPTED = Marker("ACCEPT-OLD-RECORDS")
 
 The node deletes the file, so that it does not cover a later loss too.
 """
-
-
-def refusal(node: str, folder: Path) -> str:
-    """Return why `node` does not serve, with the remedies, as "CAUSE; REMEDY"."""
-    path = shlex.quote(str(folder))
-    return (
-        f"node {node} does not serve: {folder} has lost its log or is an old copy of the disk, so "
-        "it could bring deleted values back; if the other nodes are intact, move the files aside "
-        f'and keep them, with `mv {path}/* "$(mktemp -d {path}/.outdated-XXXX)"`, and start the '
-        "node. Do that on one node at a time. If no other replica is intact, accept the old "
-        f"records with `touch {path}/{ACCEPTED.name}` instead "
-        "(docs/operating/disks.md#an-outdated-disk)"
-    )
 
 
 def note_refusal(node: str, folder: Path) -> None:

@@ -25,6 +25,7 @@ from dynamo.files.catalog.leases import PATIENCE
 from dynamo.files.listing import summarize
 from dynamo.keyfiles import Role
 from dynamo.net import layout, wire
+from dynamo.net.client import refusals
 from dynamo.net.identity import Identity
 from dynamo.net.server import exporter, node_metrics, relocation
 from dynamo.net.server.client_liveness import Witness
@@ -227,7 +228,6 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
             loop.run()
         if loop.node.gossip.has_refused:
             outdated.note_refusal(name, node.data)
-            raise NodeFailed(outdated.refusal(name, node.data))
     finally:
         _exit_if_gone(name, disk)
         announcement.kill()
@@ -236,6 +236,8 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
         rpc.close()
         witness.close()
         disk.close()
+    if loop.node.gossip.has_refused:
+        raise NodeFailed(refusals.ask_for_message(config, name))
 
 
 def _exit_if_gone(name: str, disk: LocalDisk) -> None:

@@ -247,10 +247,11 @@ class ClusterProcesses:
     def _raise_refusals(self, started: Sequence[Server], *other_failures: str) -> None:
         """Raise `NodesOutdated` if nodes among `started` have refused their disks."""
         if refused := list(filter(self._has_refused, started)):
+            from dynamo.net.client import refusals  # slow to import
+
             self._stop(refused)  # they may still be exiting
-            nodes = [self._config.node(server.name) for server in refused]
-            refusals = [outdated.refusal(node.name, node.data) for node in nodes]
-            raise NodesOutdated("\n".join([*other_failures, *refusals]))
+            messages = [refusals.ask_for_message(self._config, node.name) for node in refused]
+            raise NodesOutdated("\n".join([*other_failures, *messages]))
 
     def _has_refused(self, server: Server) -> bool:
         if server.kind != "node":

@@ -18,7 +18,7 @@ from pathlib import Path
 
 PREFIX = "mapreduce-scratch-"
 FRESH_S = 60.0
-"""The minimum age of an abandoned folder. A newer folder may be about to be locked."""
+"""The age from which an empty folder may be abandoned. A newer folder may be about to be locked."""
 _FORCED_REMOVAL = 'chmod -R u+rwX -- "$0"; rm -rf -- "$0"'
 
 
@@ -60,7 +60,7 @@ def remove_abandoned(root: str) -> None:
     """Delete the folders of this host's processes that were killed."""
     for folder in Path(root or tempfile.gettempdir()).glob(f"{_own_prefix()}*"):
         with contextlib.suppress(OSError):  # the folder is locked, already deleted, or not ours
-            if folder.stat().st_mtime > time.time() - FRESH_S:
+            if folder.stat().st_mtime > time.time() - FRESH_S and not any(folder.iterdir()):
                 continue
             lock = os.open(folder, os.O_RDONLY)
             try:

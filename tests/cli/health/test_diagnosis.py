@@ -96,6 +96,29 @@ def test_a_full_node_that_is_bootstrapping_has_a_remedy_that_ends(config):
     assert problem.remedy.endswith("`dynamo remove n1`")
 
 
+@pytest.mark.parametrize(
+    "sections", [{}, {"read_only": "it is full"}, {"read_only": "it is full", **FILLING}]
+)
+def test_remedy_for_a_full_disk_names_the_folders_with_old_files(config, sections):
+    disk = {**FULL["disk"], "set_aside": ["var/n1/.outdated-1234"]}
+    [problem] = diagnosis.problems(store(n1={"disk": disk, **sections}), config)
+    assert problem.remedy.startswith("move the old files in var/n1/.outdated-1234 to another disk")
+
+
+@pytest.mark.parametrize(
+    ("changes", "condition"),
+    [
+        ({}, ""),
+        ({"n1": FILLING}, "when no node is bootstrapping, "),
+        ({"n1": FILLING, "n2": "x"}, "when all nodes are up and no node is bootstrapping, "),
+    ],
+)
+def test_no_spare_node_is_promised_during_a_rebuild(config, changes, condition):
+    observation = store(**changes)
+    observation.ring["tolerance"] = "any one node may be lost"
+    assert diagnosis.tolerance(observation, config) == f"{condition}any one node may be lost"
+
+
 def test_a_removed_node_and_its_worker_are_no_problem(config):
     observation = store(members=("n2", "n3"), n1="no answer", n2={"hints": {"n1": {"age_s": 1e4}}})
     joined = Workers([{"name": "guest", "draining": False}])

@@ -91,7 +91,9 @@ def test_only_orphaned_value_files_are_moved_aside(engine, folder, caplog):
     delete_log(folder)
     with closing(engine(folder)) as disk:
         assert (disk.get(OLD), disk.get(NEW)) == (large("o"), None)
+        set_aside = disk.usage().set_aside
     [orphan] = folder.glob("orphaned-*/*")
+    assert set_aside == (str(orphan.parent),)
     assert orphan.read_bytes() == large("n")
     assert f"0.1 MiB of value files to {orphan.parent}" in caplog.text
     assert all(path.exists() for path in foreign)

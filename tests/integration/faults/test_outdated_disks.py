@@ -4,6 +4,8 @@ import json
 import re
 import shutil
 import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 
@@ -19,6 +21,8 @@ from tests.cli.conftest import done, failed
 from tests.support.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.faults
+
+DYNAMO = Path(sys.executable).with_name("dynamo")
 
 
 @pytest.fixture
@@ -83,6 +87,16 @@ def problems():
     return json.loads(mapreduce("health", "--json").stdout)["problems"]
 
 
+def accept_the_loss():
+    wait_until(lambda: "partitions_unknown" in str(problems()), "unknown partitions")
+    wait_until(
+        lambda: (
+            not dynamo("give-up", "--partitions", "--yes").exit_code and not dynamo("ls").exit_code
+        ),
+        "the loss to be accepted",
+    )
+
+
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.guarantee("a disk is an old copy")
 @pytest.mark.parametrize("loss", ["log", "old copy"])
@@ -113,7 +127,28 @@ def test_deleted_value_stays_deleted_while_the_other_servers_run(start, loss, tm
     paste(problem["remedy"], "mv")
     done(mapreduce("up"))
     assert keys_on_all_nodes(config) == ["kept"]
-    assert list(node.data.glob(".outdated-*/CURRENT"))
+    [old_files] = node.data.glob(".outdated-*/CURRENT")
+    with client(config) as store:
+        assert str(old_files.parent) in store.status()[node.address]["disk"]["set_aside"]
+
+
+@pytest.mark.long
+def test_remedies_lead_back_to_service_if_most_nodes_refuse(start):
+    config = start()
+    done(mapreduce("down"))
+    for node in config.nodes[:2]:
+        delete_log(node)
+    alone = subprocess.run([DYNAMO, "serve", "n1"], capture_output=True, text=True)
+    assert "first try to start n2 and n3" in alone.stderr
+    assert "`mv" not in alone.stderr and "`touch" not in alone.stderr
+
+    result = mapreduce("up")
+    failed(result, 1, "dynamo give-up --partitions")
+    assert "`touch" not in result.stderr
+    paste(result.stderr, "mv")
+    done(mapreduce("up"))
+    accept_the_loss()
+    assert keys_on_all_nodes(config) == ["gone", "kept"]
 
 
 def test_operator_can_accept_the_old_records_once_if_all_logs_are_lost(start):
@@ -125,13 +160,7 @@ def test_operator_can_accept_the_old_records_once_if_all_logs_are_lost(start):
     failed(result, 1, "node n3 does not serve")
     paste(result.stderr, "touch")
     done(mapreduce("up"))
-    wait_until(lambda: "partitions_unknown" in str(problems()), "unknown partitions")
-    wait_until(
-        lambda: (
-            not dynamo("give-up", "--partitions", "--yes").exit_code and not dynamo("ls").exit_code
-        ),
-        "the loss to be accepted",
-    )
+    accept_the_loss()
     assert keys_on_all_nodes(config) == ["gone", "kept"]
 
     done(mapreduce("down", "n2"))

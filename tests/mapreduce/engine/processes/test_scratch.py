@@ -30,12 +30,12 @@ def make_old(folder: Path) -> None:
 
 
 @pytest.mark.slow
-def test_scratch_cleanup_spares_locked_and_recent_folders(tmp_path: Path) -> None:
+def test_scratch_cleanup_spares_locked_folders_and_recent_empty_folders(tmp_path: Path) -> None:
     used, lock = scratch.create(str(tmp_path))
     abandoned, new = left_by_a_killed_process(tmp_path), left_by_a_killed_process(tmp_path)
     (abandoned / "folder").mkdir()
-    for folder in (Path(used), abandoned):
-        make_old(folder)
+    (Path(used) / "folder").mkdir()
+    make_old(left_by_a_killed_process(tmp_path))
     scratch.remove_abandoned(str(tmp_path))
     assert set(tmp_path.iterdir()) == {Path(used), new}
     os.close(lock)
