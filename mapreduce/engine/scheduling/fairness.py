@@ -2,8 +2,12 @@
 
 The user with the fewest slots comes first, regardless of their number of jobs, like the
 pools of Hadoop's fair scheduler. Among that user's jobs, the job with the fewest slots
-relative to its priority comes first, so a new short job gets its share at once. Ties go to
+relative to its priority comes first, so a new short job gets a slot at once. Ties go to
 a job that holds a slot between stages (see `held_slots`), then to whoever has waited longest.
+
+A slot that changes jobs must start another process, which may load a model. So jobs that tie take
+*turns* of several tasks (`Policy.turn_tasks`). A new job wins the next tie. Its second task
+waits for the job's turn, because a stream of new jobs would otherwise starve the older jobs.
 
 A job is skipped while all its tasks wait for a worker near their data (Zaharia et al.,
 "Delay Scheduling", EuroSys 2010, section 3).
@@ -73,6 +77,19 @@ def not_prefetched(jobs: list[ScheduledSubjob], slots: int) -> Collection[Schedu
     for job in long_jobs:
         held[job.person] = held.get(job.person, 0) + job.maps.slots + job.reduces.slots
     return {job for job in long_jobs if held[job.person] * user_count >= slots}
+
+
+def awaiting_turn(jobs: Collection[ScheduledSubjob], slots: int) -> Iterator[ScheduledSubjob]:
+    """Yield the jobs that come after the first `slots` jobs with the same user and priority.
+
+    These jobs may not queue tasks at busy workers, or the slots would cycle through all jobs.
+    """
+    ahead: Counter[tuple[Person, float]] = Counter()
+    for job in jobs if len(jobs) > slots else ():
+        if job.has_room and len(job.current.waiting) and not (job.place or job.options.request):
+            ahead[job.person, job.options.priority] += 1
+            if ahead[job.person, job.options.priority] > slots:
+                yield job
 
 
 def _has_short_tasks(job: ScheduledSubjob) -> bool:

@@ -12,6 +12,12 @@ class Policy(msgspec.Struct, frozen=True, kw_only=True):
 
     The default covers a commit, the planning of a step, and the locality wait of a task.
     """
+    turn_tasks: float = 10.0
+    """The length of a job's turn, as a multiple of its first attempt's duration.
+
+    That attempt includes the start of a process, which the next job's turn has to repeat.
+    """
+    max_turn_s: float = 120.0
     preempt_after_s: float = 0.0
     """How long a task waits before preempting a user above their fair share; 0 means never."""
 

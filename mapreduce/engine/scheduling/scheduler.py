@@ -490,7 +490,10 @@ class Scheduler(SchedulerTables):
         """Return the next task to start, with its job and worker. Early reduces come last."""
         jobs = self._in_turn()
         reserved: reservations.Reserved = {}
-        not_prefetched = fairness.not_prefetched(jobs, self._workers.slots)
+        not_prefetched = {
+            *fairness.not_prefetched(jobs, self._workers.slots),
+            *fairness.awaiting_turn(self._active.values(), self._workers.slots),
+        }
         for job in fairness.reserving(jobs, self._workers, reserved):
             min_idle = 1 if job in not_prefetched else -math.inf
             if chosen := self._choose(job, job.current, reserved, min_idle):

@@ -26,7 +26,7 @@ class SchedulerTables(StatusViews):
         self._jobs: dict[str, ScheduledSubjob] = {}
         self._forgotten: set[str] = set()
         self._active: dict[str, ScheduledSubjob] = {}
-        """The running jobs in tie-breaking order: new jobs first, the most recently served last."""
+        """The running jobs in tie-breaking order: new jobs first, then the next to have a turn."""
         self._people: dict[str, Person] = {}
         """Everyone who has run a job under this leader, by name."""
         self._places = Places()
@@ -142,6 +142,10 @@ class SchedulerTables(StatusViews):
         if attempt.state is AttemptState.RUNNING:
             job.person.slots -= attempt.claim.slots
             job.group_usage.slots -= attempt.claim.slots
+            took_s = self._now - max(attempt.given_at, job.used_until)
+            job.used_s += took_s
+            job.used_until = self._now
+            job.turn_s = job.turn_s or min(self.policy.turn_tasks * took_s, self.policy.max_turn_s)
         job.stage(attempt.id.task.kind).end(attempt, state)
         attempt.ended, attempt.ended_at = self._step, self._now
         worker = self._workers.get(attempt.worker)
@@ -197,8 +201,10 @@ class SchedulerTables(StatusViews):
         task.attempts_started += 1
         job.reservation_wait = None
         self._assignments += 1
-        job.person.served = self._assignments
-        self._active[job.id] = self._active.pop(job.id)
+        if job.used_s >= job.turn_s:
+            job.used_s = 0.0
+            job.person.served = self._assignments
+            self._active[job.id] = self._active.pop(job.id)
         self._register(job, task, attempt)
         self._actions.append(
             events.RunAttempt(worker.name, attempt.id, attempt.locality, task.failures, backup)

@@ -160,7 +160,7 @@ class Person:
     slots: int = 0
     """The number of slots that this user's attempts occupy."""
     served: int = 0
-    """The sequence number of the latest task assignment to this user, or 0. It breaks ties."""
+    """The sequence number of the assignment that ended this user's latest turn. It breaks ties."""
     places: int = 0
     """How many of this user's jobs hold a slot between stages (see the module `held_slots`)."""
 
@@ -213,6 +213,11 @@ class ScheduledSubjob:
     """The same object in the job and in all its `siblings`."""
     place: str = ""
     """The worker on which a slot is held for the job's next stage, or "" (see `held_slots`)."""
+    turn_s: float = 0.0
+    """How long the job may run while it keeps winning ties, or 0.0 until an attempt has ended."""
+    used_s: float = 0.0
+    """How long the job has run in its current turn, up to the time `used_until`."""
+    used_until: float = 0.0
     outage: Outage | None = None
     """The store outage that has interrupted attempts since a task last succeeded."""
     reservation_wait: ReservationWait | None = None

@@ -31,7 +31,7 @@ from tests.simulation.jobs.world import Run
 from tests.support import lengths
 
 
-@lengths.seeds(in_ci=12, long=39)
+@lengths.seeds(in_ci=13, long=39)
 def test_result_reuse_violates_no_invariant_under_random_faults(seeds: range) -> None:
     counted: Counter[str] = Counter()
     for seed in seeds:

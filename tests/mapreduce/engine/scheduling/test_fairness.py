@@ -1,6 +1,9 @@
 """Tests of how jobs share slots (`mapreduce.engine.scheduling.fairness`)."""
 
-from collections import Counter
+from itertools import groupby
+
+import pytest
+from msgspec.structs import replace
 
 from mapreduce.engine.scheduling.events import (
     AttemptSucceeded,
@@ -8,7 +11,9 @@ from mapreduce.engine.scheduling.events import (
     JobPaused,
     JobStarted,
     Tick,
+    WorkerReported,
 )
+from mapreduce.engine.scheduling.policy import Policy
 from tests.mapreduce.engine.scheduling.helpers import (
     QuietScheduler,
     map_attempt,
@@ -29,16 +34,38 @@ def finish_oldest(s: QuietScheduler, job: str, times: int) -> None:
         s.handle(AttemptSucceeded(oldest.attempt, oldest.worker), 1.0)
 
 
+def order_of_tasks(
+    jobs: str, users: str, task_s: float, prefetch: int = 0, urgent: str = ""
+) -> str:
+    """Run jobs of 30 tasks on one slot, and return the job of each task, as one letter."""
+    s = with_workers(policy=Policy(worker_timeout_s=1e9))
+    s.handle(WorkerReported("w1", "n1", 1, prefetch=prefetch), 0.0)
+    attempts = []
+    for job, user in zip(jobs, users):
+        event = started(30, job=job, priority=10.0 if job == urgent else 1.0)
+        attempts += runs(s.handle(replace(event, person=user), 0.0))
+    for number, (worker, attempt) in enumerate(attempts, start=1):
+        attempts += runs(s.handle(AttemptSucceeded(attempt, worker), number * task_s))
+    return "".join(attempt.task.job for _, attempt in attempts)
+
+
 class TestFairness:
-    def test_jobs_take_turns_on_a_single_slot(self):
-        s = with_workers("w1")
-        s.handle(started(3, job="a"), 0.0)
-        s.handle(started(3, job="b"), 0.0)
-        attempt, order = map_attempt(0, job="a"), []
-        for _ in range(4):
-            [(_, attempt)] = runs(s.handle(AttemptSucceeded(attempt, "w1"), 1.0))
-            order.append(attempt.task.job)
-        assert order == ["b", "a", "b", "a"]
+    @pytest.mark.parametrize("users", ["xxx", "xyz"])
+    def test_new_jobs_run_one_task_and_then_take_turns_of_ten(self, users):
+        order = order_of_tasks("abc", users, task_s=1.0)
+        assert sorted(order[:3]) == ["a", "b", "c"]
+        assert order[3:].startswith(2 * "".join(10 * job for job in order[:3]))
+
+    def test_jobs_with_long_tasks_take_turns_after_each_task(self):
+        assert order_of_tasks("abc", "xxx", task_s=600.0).startswith("acbacbacb")
+
+    def test_jobs_that_await_their_turn_queue_no_tasks_at_a_busy_worker(self):
+        order = order_of_tasks("abcdef", "xxxxxx", task_s=0.001, prefetch=4)
+        assert len(list(groupby(order))) < len(order) / 5
+
+    def test_job_with_a_higher_priority_queues_tasks_without_awaiting_a_turn(self):
+        order = order_of_tasks("abcdef", "xxxxxx", task_s=0.001, prefetch=4, urgent="f")
+        assert order[:60].count("f") == 30
 
     def test_short_job_does_not_wait_for_a_long_job_to_finish(self):
         s = with_workers("w1", slots=4)
@@ -101,17 +128,6 @@ class TestFairness:
         s = with_workers("w1", "w2")
         s.handle(JobStarted("near", (("n1",), ("n1",)), ()), 0.0)
         assert runs(s.handle(started(job="any"), 0.1)) == [("w2", map_attempt(0, job="any"))]
-
-    def test_jobs_of_the_same_weight_take_the_same_number_of_turns(self):
-        s = with_workers("w1")
-        for job in "abc":
-            s.handle(started(10, job=job), 0.0)
-        turns = Counter()
-        for _ in range(9):
-            [job] = [job for job in "abc" if s.running(job)]
-            turns[job] += 1
-            finish_oldest(s, job, 1)
-        assert turns == {"a": 3, "b": 3, "c": 3}
 
     def test_job_with_priority_zero_still_runs(self):
         s = with_workers("w1")
