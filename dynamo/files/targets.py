@@ -82,10 +82,10 @@ def publish(
 
 
 def publish_new(store: Store, manifests: Mapping[str, Manifest]) -> None:
-    """Store a job's output manifests at their paths, without reading what is there.
+    """Store manifests, such as a job's output, at their paths without reading what is there.
 
     Each path must be unused or already hold the same manifest, because any other file would be
-    overwritten without going to the trash. The chunks must belong to a run that has not ended.
+    overwritten without going to the trash. Any chunks must belong to a run that has not ended.
 
     The call is not atomic: readers may see some of the files before the rest.
     """

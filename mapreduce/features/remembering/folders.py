@@ -6,8 +6,11 @@ import io
 import os
 from pathlib import Path
 from typing import Any, Protocol
+from weakref import WeakKeyDictionary
 
 from dynamo import files
+from dynamo.files.manifest import SMALL_BYTES, of_small_file
+from dynamo.files.paths import check_folders
 from dynamo.files.targets import check_target
 from dynamo.store import Store
 from dynamo.system import atomic, lookup
@@ -58,6 +61,10 @@ def make_durably(folder: Path) -> None:
         atomic.sync_folder(folder.parent)
 
 
+_checked_folders: WeakKeyDictionary[Store, set[str]] = WeakKeyDictionary()
+"""The folders of each store that are known not to be hidden by a file of the same name."""
+
+
 class StoreFolder:
     def __init__(self, store: Store, path: str) -> None:
         self._store = store
@@ -72,9 +79,18 @@ class StoreFolder:
 
     def prepare(self, name: str) -> None:
         check_target(self._store, f"{self._path}/{name}")
+        checked = _checked_folders.setdefault(self._store, set())
+        if self._path not in checked:
+            check_folders(self._store, [self._path])
+            checked.add(self._path)
 
     def write(self, name: str, content: bytes) -> None:
-        files.write(self._store, f"{self._path}/{name}", io.BytesIO(content))
+        path = f"{self._path}/{name}"
+        if len(content) <= SMALL_BYTES:
+            # Only the answer of an overlapping call can be at this path, and it needs no trash.
+            files.publish_new(self._store, {path: of_small_file(content, self._store.person)})
+        else:
+            files.write(self._store, path, io.BytesIO(content))
 
 
 def at_url(url: str) -> Folder:
