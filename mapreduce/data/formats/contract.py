@@ -40,6 +40,10 @@ _SHORT = reprlib.Repr()
 _SHORT.maxstring = _SHORT.maxother = 80
 
 
+class FileTooLarge(JobError):
+    """A format would have to hold more of a file in memory than its limit allows."""
+
+
 class Batch:
     """A group of records from one slice, which can be iterated once.
 

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from mapreduce.api import Mapper, Pair
 from mapreduce.data import formats, inputs
 from mapreduce.data.formats import Batch, ReadFormat, table_reader
+from mapreduce.data.formats.contract import FileTooLarge
 from mapreduce.data.formats.pickled import WritePickle
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.data.inputs import Reader, Slice, Split
@@ -17,6 +18,7 @@ from mapreduce.data.inputs.reader import AnyReader, Fetched, Sources
 from mapreduce.data.locations import ITEMS
 from mapreduce.engine.plan import plan_version
 from mapreduce.engine.plan.specs import INTERMEDIATE_FORMAT
+from mapreduce.engine.plan.task_errors import FinalError
 from mapreduce.engine.shuffle import sampling
 from mapreduce.engine.tasks import partition_values, pickled_input, unordered_times
 from mapreduce.engine.tasks.attempt_context import AttemptContext
@@ -133,7 +135,7 @@ def read_batches(
         mix = MixCheck(input_spec, archive=part.path)
         for file, file_reader in inputs.files_of(part, reader, read_format, folder):
             task.context.input = file.path
-            for batch in read_file(file, file_reader):
+            for batch in _with_final_errors(read_file, file, file_reader):
                 if batch.column_types:
                     task.context._engine.input_types.add(batch.column_types)
                     if not batch.size:
@@ -142,6 +144,15 @@ def read_batches(
                     mix.add(file.path)
                 progress.begin(batch)
                 yield batch
+
+
+def _with_final_errors(
+    read_file: Callable[[Slice, Reader], Iterator[Batch]], file: Slice, reader: Reader
+) -> Iterator[Batch]:
+    try:
+        yield from read_file(file, reader)
+    except FileTooLarge as error:  # no further attempt can help, and no record may be skipped
+        raise FinalError(str(error)) from None
 
 
 def find_sections(task: AttemptContext) -> list[Slice]:

@@ -1,11 +1,15 @@
 """The formats for whole files, fixed-size records and raw bytes."""
 
+from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+from mapreduce import Dataset
 from mapreduce.data import formats
-from mapreduce.errors import BadRecord, JobError
+from mapreduce.data.slices import Slice
+from mapreduce.errors import BadRecord, JobError, JobFailed
 from tests.mapreduce.data.formats.reads import decoded, encoded, read
 
 
@@ -17,6 +21,59 @@ def test_a_whole_file_is_one_record() -> None:
     assert not formats.reading("whole").splittable
     with pytest.raises(BadRecord, match=r"'file', byte 2: not UTF-8"):
         read("whole", b"ab\xff", block_sizes=[1])
+
+
+class EndlessReader:
+    """A reader for a compressed file whose content has no end, not even a newline."""
+
+    blocks = 0
+
+    def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
+        while True:
+            self.blocks += 1
+            yield b"x" * (1 << 20)
+
+
+@pytest.mark.parametrize(
+    ("name", "file_bytes", "blocks"),
+    [
+        ("whole", 1 << 50, 1),
+        ("whole:bytes=yes", 1 << 50, 1),
+        ("whole:max_file_mib=2", 100, 3),
+        ("whole:max_file_mib=2:bytes=yes", 100, 3),
+        ("whole:max_file_mib=2:encoding=utf-16-le", 100, 3),
+    ],
+)
+def test_huge_file_is_refused_before_it_fills_the_memory(
+    name: str, file_bytes: int, blocks: int
+) -> None:
+    reader = EndlessReader()
+    part = Slice("film", 0, file_bytes, splittable=False)
+    with pytest.raises(JobError, match=r"'film' is larger than .* max_file_mib"):
+        next(formats.reading(name).read(part, reader))
+    assert reader.blocks == blocks
+
+
+def test_whole_file_may_be_as_large_as_the_limit() -> None:
+    assert read("whole:max_file_mib=1", b"x" * (1 << 20)) == [("file", "x" * (1 << 20))]
+    with pytest.raises(JobError, match="max_file_mib is at least 0"):
+        formats.reading("whole:max_file_mib=-1")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("of_map", "of_job"),
+    [({"on_error": "reject"}, {}), ({}, {"skip_bad_records": 1})],
+    ids=["reject", "skip"],
+)
+def test_file_beyond_the_memory_limit_is_neither_dropped_nor_tried_again(
+    tmp_path: Path, of_map: dict[str, Any], of_job: dict[str, Any]
+) -> None:
+    with (tmp_path / "film").open("wb") as file:
+        file.truncate(4 << 30)  # the file is sparse
+    films = Dataset.read(tmp_path / "film", format="whole:bytes=yes")
+    with pytest.raises(JobFailed, match=r"(?s)map-00000 failed:.*film' is larger than"):
+        films.map(len, **of_map).collect(memory_limit_bytes=300 << 20, processes=1, **of_job)
 
 
 def test_fixed_size_records_may_be_larger_than_blocks_and_slices() -> None:
