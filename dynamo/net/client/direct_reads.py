@@ -181,7 +181,7 @@ class DirectReads:
 def _is_solitary(get: Operation, unfinished: Collection[Operation]) -> bool:
     """Return whether the client's other operations are few, and concern other keys.
 
-    A get after a `put_async` of the same key thus follows that put to its coordinator.
+    While a `put_async` of the same key is in progress, the owners' copies are likely to differ.
     """
     return len(unfinished) <= MAX_OPEN and all(
         other is get or other.key != get.key for other in unfinished

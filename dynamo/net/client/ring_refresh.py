@@ -19,6 +19,7 @@ from gevent.pool import Group
 
 from dynamo.addresses import host_of
 from dynamo.errors import DynamoError
+from dynamo.net.client.link_pair import LinkPair
 from dynamo.net.identity import Incompatible
 from dynamo.net.transport.connection import KeyRefused
 from dynamo.net.transport.link import Link, OnLost, OnReplies, Prepare
@@ -82,7 +83,7 @@ class RingRefresh:
         """The ring and the number of replicas (N); None until the first node has answered."""
         self.refused: KeyRefused | Incompatible | None = None
         """The error with which a node rejected this client, as long as no other node answers."""
-        self.links: dict[str, Link] = {}
+        self.links: dict[str, LinkPair] = {}
         self.favourites: list[str] = []
         """All members in this client's order of preference, which is random to spread the load."""
         self.near: frozenset[str] = frozenset()
@@ -93,7 +94,7 @@ class RingRefresh:
         """For each (member, address in the ring), the address at which it actually answered."""
         self.reach_s = REACH_S
         """How long a machine may take to react: `REACH_S` plus the measured network delay."""
-        self._retired: list[Link] = []
+        self._retired: list[LinkPair] = []
         """Links to members that have left, until their last reply has arrived."""
         self._is_stale = gevent.event.Event()
         self.application_until = 0.0
@@ -230,24 +231,27 @@ class RingRefresh:
         for node in [node for node, at in before.items() if addresses.get(node) != at]:
             self._retired.append(self.links.pop(node))
         for node in addresses.keys() - self.links.keys():
-            self.links[node] = Link(
-                self._me,
-                addresses[node],
-                self._on_replies,
-                self._on_lost,
-                self._context,
-                self._prepare,
-                self._relay,
-                reach_s=self.reach_s,
-                peer=node,
-                on_error=partial(self._on_link_error, node),
-            )
+            self.links[node] = LinkPair(self._me, partial(self._link, node, addresses[node]))
             self._preference.setdefault(node, _random.random())
         self.favourites = sorted(self.links, key=lambda n: (n != self._prefer, self._preference[n]))
         return before != addresses
 
+    def _link(self, node: str, address: str, sender: str) -> Link:
+        return Link(
+            sender,
+            address,
+            self._on_replies,
+            self._on_lost,
+            self._context,
+            self._prepare,
+            self._relay,
+            reach_s=self.reach_s,
+            peer=node,
+            on_error=partial(self._on_link_error, node),
+        )
+
     def _close_idle(self) -> None:
-        idle = [link for link in self._retired if link.idle]
+        idle = [link for link in self._retired if not link.unanswered]
         self._retired = [link for link in self._retired if link not in idle]
         for link in idle:
             link.close()

@@ -1,7 +1,7 @@
 """What a `Router` needs from its driver: a clock, the ring, and a link to each node.
 
-A real client supplies the module `time`, a `RingRefresh` and its `Link` objects. The simulation
-supplies virtual ones, and so runs the same decisions without sockets or threads.
+A real client supplies the module `time`, a `RingRefresh` and its `LinkPair` objects. The
+simulation supplies virtual ones, and so runs the same decisions without sockets or threads.
 """
 
 from collections.abc import Mapping, Sequence
@@ -26,7 +26,9 @@ class NodeLink(Protocol):
     """
 
     address: str
-    round_trip_s: float
+
+    @property
+    def round_trip_s(self) -> float: ...
 
     @property
     def up(self) -> bool: ...

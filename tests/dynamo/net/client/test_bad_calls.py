@@ -164,7 +164,7 @@ def test_base_exception_in_a_callback_harms_no_other_call(store):
             future.add_done_callback(cancel)
     assert [future.result(DEADLINE_S).value for future in futures] == [b"value"] * 3
     assert_get_succeeds(store)
-    assert all(link._greenlet for link in store._router._ring_refresh.links.values())
+    assert all(pair._reads._greenlet for pair in store._router._ring_refresh.links.values())
 
 
 def test_client_thread_startup_error_reaches_the_caller(monkeypatch):

@@ -147,7 +147,7 @@ def interrupt(future):
 with contextlib.suppress(KeyboardInterrupt):
     store.get_async(prefix).add_done_callback(interrupt)
     time.sleep(3600)
-assert all(link._greenlet for link in store._router._ring_refresh.links.values())
+assert all(pair._reads._greenlet for pair in store._router._ring_refresh.links.values())
 """
 GEVENT_PROGRAMS = {
     "patched after creation": BEGIN + LATE_PATCH,

@@ -46,7 +46,7 @@ def test_resent_writes_do_not_undo_later_writes(own_cluster, connect):
     waiting.multi_put(dict.fromkeys(keys, b"old"), w=3)
     context = other.get("with context").context
     # Drop n1's replies, so that the client resends every write when n1 is killed.
-    waiting._router._ring_refresh.links["n1"]._receive = lambda answer: None
+    waiting._router._ring_refresh.links["n1"]._writes._receive = lambda answer: None
     with ThreadPoolExecutor(4) as pool:
         writes = [
             pool.submit(waiting.put, "single", b"new"),
