@@ -206,6 +206,7 @@ class _Writer:
             for index in group:
                 self.values[index].group = len(self.values)
             self.values.append(described)
+            self._objects.append(members)
 
     def write_results(self, place: str, calls: list[cached_results.Call]) -> dict[str, Result]:
         """Write the results of a cached function, after all variables.

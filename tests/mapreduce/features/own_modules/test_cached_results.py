@@ -149,6 +149,15 @@ def test_result_that_repeats_env_needs_no_further_call(dataset, notebook):
 
 
 @pytest.mark.slow
+def test_results_reach_tasks_although_values_share_lists(dataset):
+    source = f"""A = dict(fields=['age']); B = dict(A)
+{CACHE}def get(name): return Settings(name, more=Settings([name], more=dict(A)))"""
+    change = "get('a').limit = 2; get('b').limit = 3"
+    expression = "A['fields'] is B['fields'], get('a').limit, get('b').limit"
+    assert collect(dataset(source, change, expression)) == [(True, 2, 3)] * 2
+
+
+@pytest.mark.slow
 def test_result_shares_an_object_with_a_variable_in_every_task(dataset):
     source = f"A, B = Settings('a'), Settings('b')\n{CACHE}def get(): return Settings('', more=A)"
     expression = "setattr(B, 'limit', B.limit + 1), get().more is B, A.url, B.limit"
