@@ -214,7 +214,7 @@ def test_large_shuffle_keeps_its_order_and_partitions(tmp_path: Path, monkeypatc
     assert large == small
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_stored_job_keeps_its_split_points_and_shares_no_sample_with_a_new_job(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
