@@ -53,7 +53,7 @@ from mapreduce.engine.usercode.shipping import items, loading, pickling, sidefil
 from mapreduce.errors import InputMissing, JobError
 from mapreduce.executor.templates import early
 from mapreduce.features.checks import check_spec
-from mapreduce.features.environments import masking, program_secrets, variables
+from mapreduce.features.environments import masking, variables
 from mapreduce.features.environments import requirements as requirements_file
 from mapreduce.runners import dispatch, result_inputs
 from mapreduce.runners.result import OutputKind, Progress, RunResult, warn_of_modules
@@ -434,7 +434,7 @@ class Job:
             spec = msgspec.structs.replace(
                 spec, partition_by="", overwrite_partitions=False, append=False
             )
-        return stored_code.stored(program_secrets.with_secrets(spec, data), data)
+        return stored_code.stored(spec, data)
 
     def _inference_options(self, store: Store | None, inputs: Sequence[Given]) -> dict[str, str]:
         """Sample the inputs, and return the options for `_compiled_with`.
@@ -472,7 +472,6 @@ class Job:
                 for name in sent_items._names
             },
             is_strict=self.modules_by_value,
-            variables=env,
             compare=functools.partial(_compared, sent=sent, env=env, run_ends=run_ends),
         )
 

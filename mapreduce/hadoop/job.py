@@ -1,7 +1,6 @@
 """Hadoop's `Job`, which submits and monitors a job, and `JobControl`, for dependent jobs."""
 
 import atexit
-import contextvars
 import logging
 import sys
 import threading
@@ -232,9 +231,7 @@ class LocalRun:
         if self._is_inline:
             self._run(run)
         else:
-            # The caller's context variables contain settings for tasks, such as those of `decimal`.
-            in_context = partial(contextvars.copy_context().run, self._run, run)
-            threading.Thread(target=in_context, name=f"job {job.name}").start()
+            threading.Thread(target=self._run, args=[run], name=f"job {job.name}").start()
         try:
             self._started.wait()
         except KeyboardInterrupt:

@@ -21,10 +21,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 from mapreduce.engine.plan.specs import Dependency, JobSpec
 from mapreduce.engine.usercode import awaiting, current
-from mapreduce.engine.usercode.isolation import randomness
+from mapreduce.engine.usercode.isolation import processstate, randomness
 from mapreduce.engine.usercode.isolation.per_process import current_scope
+from mapreduce.engine.usercode.isolation.processstate import Changes, ProcessState
 from mapreduce.engine.usercode.isolation.taskcode import LoadedOnce
-from mapreduce.engine.usercode.settings.snapshots import Changes, ProcessState, repeat
 from mapreduce.executor.messages import KeptFunction
 from mapreduce.executor.warm import own_objects
 from mapreduce.executor.warm.reloads import Load, Reloads
@@ -345,4 +345,4 @@ def _adopt(kept: _Kept, spec: JobSpec, classes: list[type], named: dict[str, str
         return f"its result holds a {type(instance).__name__}; use a dataclass or a plain type"
     kept.classes = classes
     kept.is_in_use = True
-    return "" if repeat(kept.settings) else "a task has changed one of its settings"
+    return "" if processstate.repeat(kept.settings) else "a task has changed one of its settings"

@@ -8,10 +8,9 @@ from collections.abc import Set
 
 from msgspec.structs import replace
 
-from mapreduce.engine.usercode.settings.table import LOCALE, TIME_ZONE
 from mapreduce.features.outcomes import CodePrint, StepPrints
 from mapreduce.features.reuse.code.files import has_py_suffix
-from mapreduce.features.reuse.code.messages import DECLARED, VARIABLE, checksum
+from mapreduce.features.reuse.code.messages import DECLARED, LOCALE, TIME_ZONE, VARIABLE, checksum
 
 
 def usable(old: StepPrints, new: StepPrints, written: Set[str]) -> StepPrints:

@@ -36,8 +36,13 @@ import msgspec
 from mapreduce.api import Step
 from mapreduce.engine.plan import options
 from mapreduce.engine.plan.specs import Code, Compared, StepSpec
-from mapreduce.engine.usercode.settings import sending
-from mapreduce.engine.usercode.shipping import lazy_annotations, lazy_imports, loading, structs
+from mapreduce.engine.usercode.shipping import (
+    lazy_annotations,
+    lazy_imports,
+    loading,
+    log_levels,
+    structs,
+)
 from mapreduce.engine.usercode.shipping.imports import codes_in, imported_by, location_of_name
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.engine.usercode.shipping.ownership import installed_folders, is_own_file, location_of
@@ -68,7 +73,6 @@ def pickle_program(
     sent_as_files: Collection[str] = (),
     needed: Collection[tuple[str, str]] = (),
     is_strict: bool = False,
-    variables: Collection[str] = (),
     compare: Callable[[list[Any], Set[str]], Compared] = lambda code, by_value: Compared(),
 ) -> tuple[Code, bytes]:
     """Pickle the code of a running program. Returns its description and the pickle.
@@ -80,8 +84,7 @@ def pickle_program(
 
     The pickle contains everything that the job's code uses from these modules. It also contains
     their other classes, so that objects of these can be keys and values. `needed` are further names
-    that tasks use, each with its module. Lastly it contains the settings of this process, except
-    those that are chosen by the job's environment `variables`.
+    that tasks use, each with its module.
 
     Modules that functions import when they are called are imported now. Such an import may never
     run, so what it would need is left out if that can't be pickled, unless `is_strict`.
@@ -99,8 +102,7 @@ def pickle_program(
         own_needed = {name for name in needed if sys.modules.get(name[0]) in own}
         try:
             with _registering, _by_value(own):
-                settings = sending.of_program(variables, dumps)
-                data, pickler = _pickled(program, own, late | own_needed, settings)
+                data, pickler = _pickled(program, own, late | own_needed)
         except JobError:
             if is_strict or not late:
                 raise
@@ -118,7 +120,8 @@ def pickle_program(
         of_items = [vars(sys.modules[m]).get(name) for m, name in needed if m in sys.modules]
         code = [*pickler.code, *(value for value in of_items if isinstance(value, _CODE))]
         compared = compare(code, {m.__name__ for m in own} - left_out | {"__main__"})
-    return Code(kind="pickle", filename=filename, compared=compared), data
+    levels = log_levels.of_program()
+    return Code(kind="pickle", filename=filename, compared=compared, log_levels=levels), data
 
 
 @contextlib.contextmanager
@@ -133,9 +136,7 @@ def _by_value(modules: Iterable[ModuleType]) -> Iterator[None]:
             cloudpickle.unregister_pickle_by_value(module)
 
 
-def _pickled(
-    program: Program, own: Iterable[ModuleType], late: _Names, settings: bytes
-) -> tuple[bytes, "_Pickler"]:
+def _pickled(program: Program, own: Iterable[ModuleType], late: _Names) -> tuple[bytes, "_Pickler"]:
     """Pickle the program, the globals it needs, and its source files, for `loading.load`.
 
     Return the pickle, and a pickler that has seen only the job's own code.
@@ -155,8 +156,8 @@ def _pickled(
     names = others | _by_name([*code_pickler.functions, *code_pickler.sentinels]) | needed
     for module, _ in names:
         pickler.copy_of(vars(sys.modules[module]))
-    # The sources and modules follow the code, as they are collected while it is pickled.
-    pickler.dump((tuple(program), names, pickler.sources, pickler.modules, settings))
+    # The sources and modules come last, as they are collected while the rest is pickled.
+    pickler.dump((tuple(program), names, pickler.sources, pickler.modules))
     return file.getvalue(), code_pickler
 
 

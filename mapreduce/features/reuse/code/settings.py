@@ -1,31 +1,44 @@
 """The settings of a process that change what the same code computes."""
 
 import ast
+import codecs
+import decimal
 import hashlib
 import linecache
+import locale
 import os
 import sys
+import time
 from collections.abc import Collection, Mapping
 from importlib import import_module
 from types import ModuleType
 from typing import Any
 
-from mapreduce.engine.usercode.settings.table import LOCALE, SETTINGS
-from mapreduce.engine.usercode.shipping.ownership import NO_LIBRARIES, is_own_file
+from mapreduce.engine.usercode.shipping.ownership import is_own_file
+from mapreduce.features.reuse.code.messages import LOCALE, TIME_ZONE
 from mapreduce.features.reuse.code.reach import Reach
+
+_CATEGORIES = (locale.LC_COLLATE, locale.LC_MONETARY, locale.LC_NUMERIC, locale.LC_TIME)
+_NO_LIBRARIES = sys.stdlib_module_names | {"dynamo", "mapreduce"}
 
 
 def ingredients(reach: Reach, *, has_executables: bool) -> dict[str, str]:
     """Return the process settings, such as time zone and locale, that can affect results."""
-    effects = {setting.name: setting.effect() for setting in SETTINGS if setting.effect}
+    context = decimal.getcontext()
+    locales = [locale.getencoding(), *map(locale.setlocale, _CATEGORIES)]
+    if sys.flags.utf8_mode and codecs.lookup(locales[0]).name != "utf-8":
+        locales.append("UTF-8 mode")  # `open` then ignores the locale's encoding.
     if has_executables:  # Programs such as `sort` depend on the locale variables.
-        for name, text in sorted(os.environ.items()):
-            if name.startswith(("LANG", "LC_")):
-                effects[LOCALE] += f" {name}={text}"
+        variables = sorted(os.environ.items())
+        locales += (
+            f"{name}={text}" for name, text in variables if name.startswith(("LANG", "LC_"))
+        )
     return {
-        **effects,
+        TIME_ZONE: f"{time.tzname} {time.timezone} {os.environ.get('TZ', '')}",
+        LOCALE: " ".join(locales),
+        "the context of decimal": f"{context.prec} {context.rounding}",
         "the seed of hash()": _hash_seed(reach),
-        **_of_libraries(reach.libraries - NO_LIBRARIES),
+        **_of_libraries(reach.libraries - _NO_LIBRARIES),
     }
 
 

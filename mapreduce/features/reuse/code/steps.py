@@ -18,7 +18,6 @@ from mapreduce.engine.plan.specs import OUR_FILES, JobSpec
 from mapreduce.engine.shuffle.partial_aggregation import aggregate_of
 from mapreduce.engine.usercode.executables.streaming import Executable
 from mapreduce.engine.usercode.isolation import randomness
-from mapreduce.engine.usercode.settings import sending
 from mapreduce.engine.usercode.shipping import loading
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.engine.usercode.shipping.source_check import NAMED
@@ -204,8 +203,6 @@ class _Job:
         for name, code in roles.items():
             if code is not None and code is not False:
                 reach.add(f"the {name}", code)
-        for name, changes in sending.changes_of_libraries().items():
-            reach.add(name, changes)  # An option of pandas may be a function.
         reach.mention(Mentions(texts=frozenset(self._spec.params.values())))
         if self._spec.code.kind == "source":
             # The job file runs in every task process, even if it imports all of the stage's code.
