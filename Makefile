@@ -91,7 +91,7 @@ docs: $(SPHINX)  ## Build the manual as a website in build/site; fail on any war
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(PROCESSES) --dist loadfile
 QUICK := not slow and not faults and not systems and not long
 
-test: $(DEVELOPERS)  ## Run the quick tests, in about 2.5 minutes on two slow cores (PROCESSES=n)
+test: $(DEVELOPERS)  ## Run the quick tests, in about 3 minutes on two slow cores (PROCESSES=n)
 	$(PYTEST) -m '$(QUICK)'
 
 test-spawn: $(DEVELOPERS)  ## Run the quick tests, with servers and commands started as new processes instead of forks
