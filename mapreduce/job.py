@@ -53,7 +53,7 @@ from mapreduce.engine.usercode.shipping import items, loading, pickling, sidefil
 from mapreduce.errors import InputMissing, JobError
 from mapreduce.executor.templates import early
 from mapreduce.features.checks import check_spec
-from mapreduce.features.environments import masking, variables
+from mapreduce.features.environments import masking, program_secrets, variables
 from mapreduce.features.environments import requirements as requirements_file
 from mapreduce.runners import dispatch, result_inputs
 from mapreduce.runners.result import OutputKind, Progress, RunResult, warn_of_modules
@@ -434,7 +434,7 @@ class Job:
             spec = msgspec.structs.replace(
                 spec, partition_by="", overwrite_partitions=False, append=False
             )
-        return stored_code.stored(spec, data)
+        return stored_code.stored(program_secrets.with_secrets(spec, data), data)
 
     def _inference_options(self, store: Store | None, inputs: Sequence[Given]) -> dict[str, str]:
         """Sample the inputs, and return the options for `_compiled_with`.
@@ -450,7 +450,7 @@ class Job:
     def _pickle(
         self,
         inputs: Iterable[Given],
-        env: Mapping[str, str],
+        env: Mapping[str, str] | None,
         *,
         imports_all: bool,
         run_ends: contextlib.ExitStack | None = None,
@@ -458,7 +458,7 @@ class Job:
         """Pickle the job's code, and return its description and the pickle.
 
         With `imports_all`, tasks import all of the program's modules except `__main__`, instead
-        of receiving them in the pickle.
+        of receiving them in the pickle. If `env` is None, the program's settings are omitted.
         """
         sources = self._inputs(inputs)
         sent = self._sent_modules()
@@ -472,7 +472,8 @@ class Job:
                 for name in sent_items._names
             },
             is_strict=self.modules_by_value,
-            compare=functools.partial(_compared, sent=sent, env=env, run_ends=run_ends),
+            variables=env,
+            compare=functools.partial(_compared, sent=sent, env=env or {}, run_ends=run_ends),
         )
 
     def _sent_modules(self) -> set[str]:

@@ -1,6 +1,7 @@
 """Hadoop's `Job`, which submits and monitors a job, and `JobControl`, for dependent jobs."""
 
 import atexit
+import contextvars
 import logging
 import sys
 import threading
@@ -231,7 +232,9 @@ class LocalRun:
         if self._is_inline:
             self._run(run)
         else:
-            threading.Thread(target=self._run, args=[run], name=f"job {job.name}").start()
+            # The caller's context variables contain settings for tasks, such as those of `decimal`.
+            in_context = partial(contextvars.copy_context().run, self._run, run)
+            threading.Thread(target=in_context, name=f"job {job.name}").start()
         try:
             self._started.wait()
         except KeyboardInterrupt:

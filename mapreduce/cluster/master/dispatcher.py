@@ -486,7 +486,7 @@ class Dispatcher:
         if self.libraries_differ:
             subjob = msgspec.structs.replace(subjob, compares_libraries=True)
         try:
-            if subjob.spec.env:
+            if subjob.spec.env or subjob.spec.secrets:
                 subjob = msgspec.structs.replace(subjob, spec=self.vault.opened(subjob.spec))
         except JobError as error:
             self.spawn(self.handle, events.AttemptFailed(task.attempt, worker, str(error)))

@@ -1,4 +1,4 @@
-"""Hides the values of a job's environment variables from other users.
+"""Hides the values of a job's environment variables, its `env` and `secrets`, from other users.
 
 Everyone can read the store, so the values are only in the masters' replicated state:
 
@@ -53,17 +53,17 @@ class Vault:
         self._arriving[spec.name] += 1
         try:
             with self._forgetting:  # a drop in progress could delete a value that is saved here
-                tokens = {name: self._stored(spec, name) for name in spec.env}
-            yield msgspec.structs.replace(spec, env=tokens)
+                sealed = _converted(spec, self._stored)
+            yield sealed
         finally:
             self._arriving -= Counter([spec.name])
         if replaces:
-            self._forget(lambda job, token: job == spec.name and token not in tokens.values())
+            tokens = {*sealed.env.values(), *sealed.secrets.values()}
+            self._forget(lambda job, token: job == spec.name and token not in tokens)
 
     def opened(self, spec: JobSpec) -> JobSpec:
         """Return the spec with real environment values, or raise `JobError` if any is lost."""
-        values = {name: self._value(spec, name) for name in spec.env}
-        return msgspec.structs.replace(spec, env=values)
+        return _converted(spec, self._value)
 
     def hidden(self, code: CodePrint, owner: str) -> CodePrint:
         """Return a code fingerprint with each component replaced by an irreversible token."""
@@ -76,8 +76,8 @@ class Vault:
         """Drop the values of all jobs that don't exist."""
         self._forget(lambda job, token: not exists(job))
 
-    def _stored(self, spec: JobSpec, name: str) -> str:
-        value = self._value(spec, name) if spec.env[name].startswith(_TOKEN) else spec.env[name]
+    def _stored(self, spec: JobSpec, name: str, value: str) -> str:
+        value = self._value(spec, name, value) if value.startswith(_TOKEN) else value
         token = _token(self._key(), spec.owner, name, value)
         self._decisions.set_once(f"{_VALUES}{spec.name}:{token}", json.dumps(value))
         return token
@@ -85,17 +85,18 @@ class Vault:
     def _key(self) -> str:
         return self._decisions.get(_KEY) or self._decisions.set_once(_KEY, secrets.token_hex(32))
 
-    def _value(self, spec: JobSpec, name: str) -> str:
-        token = spec.env[name]
+    def _value(self, spec: JobSpec, name: str, token: str) -> str:
         if stored := self._decisions.get(f"{_VALUES}{spec.name}:{token}"):
             value: str = json.loads(stored)
             # Verify the owner, because anyone can read a token and later create a job of this name.
             if token == _token(self._decisions.get(_KEY), spec.owner, name, value):
                 return value
+        variable = name.partition(":")[0]
+        how = "from its program" if name in spec.secrets else f"with --replace and --env {name}"
         raise JobError(
-            f"the masters have no value of the environment variable {name} for job {spec.name!r} "
-            "of this owner; values are not in backups, and are lost with the masters' folders: "
-            f"create the job again with --replace and --env {name}"
+            f"the masters have no value of the environment variable {variable} for job "
+            f"{spec.name!r} of this owner; values are not in backups, and are lost with the "
+            f"masters' folders: create the job again {how}"
         )
 
     def _forget(self, is_unused: Callable[[str, str], bool]) -> None:
@@ -106,6 +107,12 @@ class Vault:
                 for key, (job, token) in entries.items()
                 if job not in self._arriving and is_unused(job, token)
             )
+
+
+def _converted(spec: JobSpec, convert: Callable[[JobSpec, str, str], str]) -> JobSpec:
+    env = {name: convert(spec, name, text) for name, text in spec.env.items()}
+    secrets = {name: convert(spec, name, text) for name, text in spec.secrets.items()}
+    return msgspec.structs.replace(spec, env=env, secrets=secrets)
 
 
 def _token(key: str, owner: str, name: str, value: str) -> str:

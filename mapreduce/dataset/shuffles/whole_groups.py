@@ -169,7 +169,8 @@ class MapWholeGroups(Call, ReturnsTables):
     def _convert(self, calls: list[tuple[Any, Any]], like: Any, context: Context) -> list[Any]:
         if len(calls) > 1:
             # If this fails, convert each result separately, which works or names the bad key.
-            with contextlib.suppress(JobError):
+            # The program's filters may turn a warning of `concat` into an error.
+            with contextlib.suppress(JobError, Warning):
                 frame = sys.modules["pandas"].concat([df for _, df in calls], ignore_index=True)
                 return [row_tables().as_table(frame, like)]
         tables = []

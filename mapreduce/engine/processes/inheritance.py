@@ -4,6 +4,7 @@ These normally come from the parent process. Under `mapreduce cluster` they come
 user's program, which may run on another host.
 """
 
+import functools
 import hashlib
 import json
 import os
@@ -51,6 +52,20 @@ def for_other_hosts(at_start: Mapping[str, str]) -> Inheritance:
     changed = {name for name, _ in digests(os.environ).items() ^ at_start.items()}
     changes = {name: os.environ.get(name) for name in (*changed, *_SET_BY_WORKERS)}
     return read()._replace(folder=str(Path.cwd()), changes=changes)
+
+
+@functools.cache
+def variables_at_start() -> Mapping[str, str]:
+    """Return the environment with which this process began, or the current one if it is unknown."""
+    if sys.platform != "linux":
+        import psutil
+
+        return dict(psutil.Process().environ())
+    try:
+        entries = os.fsdecode(Path("/proc/self/environ").read_bytes()).split("\0")
+    except OSError:  # A sandbox may lack /proc.
+        return os.environ
+    return dict(entry.partition("=")[::2] for entry in entries)
 
 
 def digests(variables: Mapping[str, str]) -> dict[str, str]:

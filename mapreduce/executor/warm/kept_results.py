@@ -21,10 +21,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 from mapreduce.engine.plan.specs import Dependency, JobSpec
 from mapreduce.engine.usercode import awaiting, current
-from mapreduce.engine.usercode.isolation import processstate, randomness
+from mapreduce.engine.usercode.isolation import randomness
 from mapreduce.engine.usercode.isolation.per_process import current_scope
-from mapreduce.engine.usercode.isolation.processstate import Changes, ProcessState
 from mapreduce.engine.usercode.isolation.taskcode import LoadedOnce
+from mapreduce.engine.usercode.settings.snapshots import Changes, ProcessState, repeat
+from mapreduce.engine.usercode.settings.table import SETTINGS
 from mapreduce.executor.messages import KeptFunction
 from mapreduce.executor.warm import own_objects
 from mapreduce.executor.warm.reloads import Load, Reloads
@@ -63,7 +64,7 @@ class _Kept:
     """Objects that the function refers to and that may be sentinels, compared with `is`."""
     sources: Sources
     named: dict[str, str]
-    """The versions of the files and environment variables whose names occur in the function."""
+    """The process's settings, and the versions of the files and variables that the code names."""
     declared: tuple[Dependency, ...]
     """The `depends_on` option of the run that computed this result."""
     seeds: dict[str, bytes]
@@ -163,7 +164,7 @@ class KeptResults:
     def _make_and_keep(
         self, spec: JobSpec, call: _Call, reach: "Reach", named: dict[str, str]
     ) -> Any:
-        before = ProcessState()
+        before = ProcessState(SETTINGS)
         seeds = randomness.states()
         context_calls = current.calls
         with self._sources.noted():
@@ -308,10 +309,11 @@ def _markers(reach: "Reach") -> list[object]:
 
 
 def _named(spec: JobSpec, reach: "Reach") -> dict[str, str]:
-    """Return the versions of the files and environment variables that the code mentions.
+    """Return the process's settings, and the files and variables that the code mentions.
 
     If a file can't be read, sets `reach.never` so that the result is not kept.
     """
+    from mapreduce.features.reuse.code import settings
     from mapreduce.features.reuse.code.named import Files, completions, variables
 
     code = [*reach.paths, *reach.code_files]
@@ -322,7 +324,7 @@ def _named(spec: JobSpec, reach: "Reach") -> dict[str, str]:
         reach.never = str(error)
         return {}
     sent = {file.path: files.stamp(file.path) for file in spec.files if file.path in reach.texts}
-    return versions | sent | variables(reach.texts, "")
+    return versions | sent | variables(reach.texts, "") | settings.of_process()
 
 
 def _adopt(kept: _Kept, spec: JobSpec, classes: list[type], named: dict[str, str]) -> str:
@@ -334,7 +336,7 @@ def _adopt(kept: _Kept, spec: JobSpec, classes: list[type], named: dict[str, str
     changed = {path for path, _ in named.items() ^ kept.named.items()}
     changed = {path for path in changed if files.absolute(path) not in kept.sources.written}
     if changed or not kept.sources.is_current():
-        return f"{min(changed, default='a file')}, which it names or has read, has changed"
+        return f"{min(changed, default='a file')}, on which it depends, has changed"
     if not kept.seeds.items() <= randomness.states().items():
         return "it draws random numbers, and the job has other seeds"
     try:
@@ -345,4 +347,4 @@ def _adopt(kept: _Kept, spec: JobSpec, classes: list[type], named: dict[str, str
         return f"its result holds a {type(instance).__name__}; use a dataclass or a plain type"
     kept.classes = classes
     kept.is_in_use = True
-    return "" if processstate.repeat(kept.settings) else "a task has changed one of its settings"
+    return "" if repeat(kept.settings) else "a task has changed one of its settings"

@@ -43,7 +43,7 @@ HARMLESS = {
     *("max_rejects", "earlier_rejects", "earlier_loss"),  # See `Reads.has_rejects`.
 }
 """The job and step fields that cannot change a result. All other fields are fingerprinted."""
-IN_CODE = {"name", "code", "files", "modules", "python", "seed_name"}
+IN_CODE = {"name", "code", "files", "modules", "python", "secrets", "seed_name"}
 IN_CODE.update(options.names(options.StepOptions, is_code=True))
 """The fields that the code's fingerprint covers, as far as a task can reach them."""
 OF_SPLITS = {"split_bytes", "least_split_bytes", "task_per_file", "combine_files", "has_light_maps"}

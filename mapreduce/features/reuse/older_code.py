@@ -1,16 +1,20 @@
 """Decides which results of older code `reuse_despite_changes` may keep.
 
 The option ignores code, side files and libraries. But a code fingerprint also contains data:
-environment variables, mentioned files and the paths of `depends_on`. These must be unchanged.
+environment variables, the process's settings, mentioned files and the paths of `depends_on`. These
+must be unchanged.
 """
 
 from collections.abc import Set
 
 from msgspec.structs import replace
 
+from mapreduce.engine.usercode.settings.table import SETTINGS
 from mapreduce.features.outcomes import CodePrint, StepPrints
 from mapreduce.features.reuse.code.files import has_py_suffix
-from mapreduce.features.reuse.code.messages import DECLARED, LOCALE, TIME_ZONE, VARIABLE, checksum
+from mapreduce.features.reuse.code.messages import DECLARED, VARIABLE, checksum
+
+_SETTINGS = {setting.name for setting in SETTINGS}
 
 
 def usable(old: StepPrints, new: StepPrints, written: Set[str]) -> StepPrints:
@@ -40,7 +44,7 @@ def usable(old: StepPrints, new: StepPrints, written: Set[str]) -> StepPrints:
             elif label in old_code.named or label in new_code.named:
                 is_data = (is_in_both or label in of_same_strings) and not has_py_suffix(label)
             else:
-                is_data = label in (TIME_ZONE, LOCALE) or label.endswith(DECLARED)
+                is_data = label in _SETTINGS or label.endswith(DECLARED)
             if is_data:
                 return replace(old_code, never=f"{label} changed")
         return old_code

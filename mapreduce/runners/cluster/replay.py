@@ -41,6 +41,7 @@ from mapreduce.engine.usercode.shipping import loading, sidefiles, stored_code
 from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.errors import JobError
 from mapreduce.executor.loaded_code import with_requirements
+from mapreduce.features.environments.program_secrets import of_environment
 from mapreduce.features.report.record import JobRecord
 from mapreduce.features.skipping.record_ranges import all_records
 from mapreduce.runners.local.packstore import PackStore
@@ -59,7 +60,9 @@ def replay(store: Store, record: JobRecord, task: TaskName) -> Generator[Pair, N
     """
     spec, code = records.read_spec(store, record.name)
     # Only workers receive the values of the job's variables, so use this process's values.
-    spec = replace(spec, env={name: os.environ.get(name, "") for name in spec.env})
+    env = {name: os.environ.get(name, "") for name in spec.env}
+    secrets = {name: value for name, value in of_environment() if name in spec.secrets}
+    spec = replace(spec, env=env, secrets=secrets)
     splits, reducers = _plan(store, record, spec, task)
     with contextlib.ExitStack() as resources:
         scratch = Path(resources.enter_context(tempfile.TemporaryDirectory(prefix="mapreduce-")))

@@ -11,6 +11,7 @@ import mapreduce
 from dynamo.cli.mapreduce import main
 from mapreduce import Dataset, Job
 from tests.mapreduce.conformance.module_checks import check_both_ways, check_large_value
+from tests.mapreduce.engine.usercode.settings.changed import check_settings
 from tests.mapreduce.executor.warm.notebook import Notebook
 
 
@@ -57,6 +58,12 @@ def test_user_modules_and_log_levels_reach_cluster_tasks(cluster, notebook, caps
     check_log_levels(notebook, capsys, caplog, cluster=cluster)
 
 
+@pytest.mark.core_only
+@pytest.mark.slow
+def test_settings_reach_cluster_tasks(cluster, notebook):
+    check_settings(notebook, cluster=cluster)
+
+
 @pytest.mark.slow
 def test_objects_from_modules_sent_by_value_can_be_persisted(notebook):
     notebook.write(notebook.home / "units.py", "class Gram(int):\n factor = 1")
@@ -64,6 +71,34 @@ def test_objects_from_modules_sent_by_value_can_be_persisted(notebook):
     grams = Dataset.range(2).map(sys.modules["units"].Gram).persist(modules_by_value=True)
     scaled = grams.map(eval("lambda gram: gram * gram.factor", {}))
     assert scaled.collect(modules_by_value=True) == [0, 3]
+
+
+@pytest.mark.slow
+def test_secrets_of_the_environment_are_not_stored_without_env(cluster, notebook, monkeypatch):
+    notebook.write(
+        notebook.home / "service.py",
+        """
+        import dataclasses, os
+        @dataclasses.dataclass
+        class Ask:
+            token: str
+            def __call__(self, value):
+                yield self.token[::-1], self.token in os.environ.values()
+        """,
+    )
+    notebook.cell("import service")
+    for token in ("open sesame 1", "open sesame 2"):
+        monkeypatch.setenv("SHOP_TOKEN", token)
+        job = Job("ask", mapper=sys.modules["service"].Ask(token), reuse=True)
+        handle = cluster.submit(job, "range:1", name=f"ask-{token[-1]}")
+        assert list(handle.results()) == [(token[::-1], False)]
+    readings = cluster.store.multi_get(list(cluster.store.list(""))).values()
+    assert not any(b"open sesame" in bytes(value) for one in readings for value in one.values)
+
+    replay = ["replay", "ask-2", "map-0", "--config", str(cluster.config.path)]
+    assert "2 emases nepo" in CliRunner().invoke(main, replay).output
+    refused = CliRunner().invoke(main, replay, env={"SHOP_TOKEN": None})
+    assert "variable SHOP_TOKEN, which is not stored" in refused.output
 
 
 @pytest.mark.slow

@@ -20,6 +20,7 @@ from tests.mapreduce.conformance.jobs.common import Case
 from tests.mapreduce.conformance.module_checks import check_both_ways, check_large_value
 from tests.mapreduce.conformance.sales_job import check_sales
 from tests.mapreduce.engine.usercode.isolation import model_job
+from tests.mapreduce.engine.usercode.settings.changed import check_settings
 from tests.mapreduce.executor.warm.notebook import Notebook
 from tests.mapreduce.interop import reference, tools
 from tests.support import lengths
@@ -97,6 +98,7 @@ def test_user_modules_reach_spark_tasks(tmp_path, monkeypatch, capsys) -> None:
     with contextlib.closing(Notebook(tmp_path, monkeypatch)) as notebook:
         check_both_ways(notebook, capsys, runner="spark")
         check_large_value(notebook, runner="spark")
+        check_settings(notebook, runner="spark")
 
 
 TEXT = b"to be or not to be\nthat is the question\n" * 50

@@ -164,6 +164,7 @@ class Scope:
         """Cleanup callbacks that run before the results are dropped."""
         self.listeners: list[Callable[[Any], object]] = []
         """Callbacks that receive the result of every `per_process` call, cached or not."""
+        self.results_made = 0
         self._seeded = seeded
         self._imported: set[str] = set()
         """The modules that were first imported while a result was made."""
@@ -194,6 +195,7 @@ class Scope:
         random numbers of whichever task happens to call first.
         """
         name = f"{getattr(function, '__qualname__', '')} {arguments!r}"
+        self.results_made += 1
         with self._seeded(name), self._noting_imports():
             value = self._keep(function, arguments, call, keep) if self._keep else call()
         if not inspect.iscoroutinefunction(function):

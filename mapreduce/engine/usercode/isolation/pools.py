@@ -18,6 +18,7 @@ from typing import Any
 import msgspec
 
 from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.usercode.settings import sending
 from mapreduce.engine.usercode.shipping import loading
 
 _LOADER = f"""import {__name__}
@@ -56,7 +57,8 @@ def code_importable(
 def load_beside(loader: str) -> dict[str, Any]:
     """Load the job's code in a pool's child process, and return the globals of its `__main__`."""
     data = Path(loader).with_name(_JOB_FILE).read_bytes()
-    loading.load(*msgspec.msgpack.decode(data, type=tuple[JobSpec, bytes, str]))
+    program = loading.load(*msgspec.msgpack.decode(data, type=tuple[JobSpec, bytes, str]))
+    sending.apply(program.settings, contextlib.ExitStack())  # This process runs no other job.
     names = vars(sys.modules["__main__"])
     return {name: value for name, value in names.items() if not name.endswith("__")}
 

@@ -21,13 +21,13 @@ import pickle
 import random
 import re
 import sys
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from importlib.machinery import ModuleSpec
+from collections.abc import Callable, Iterable, Iterator
 from types import ModuleType
 from typing import Any
 
 from mapreduce.engine.plan import plan_version
 from mapreduce.engine.plan.specs import JobSpec, SubjobSpec, Task
+from mapreduce.engine.usercode.import_hook import ImportHook
 from mapreduce.engine.usercode.isolation.entropy import Requests
 from mapreduce.engine.usercode.isolation.referents import levels_below
 
@@ -38,7 +38,7 @@ _running: list["Randomness"] = []
 """The stack of running tasks."""
 
 
-class Randomness:
+class Randomness(ImportHook):
     """Seeds the global generators of this process, first for the job's code and then for each task.
 
     Numbers that the code draws while it is loaded are the same in every process. If the code sets a
@@ -47,6 +47,7 @@ class Randomness:
     """
 
     def __init__(self, spec: JobSpec) -> None:
+        super().__init__(_NUMPY, self._seed_new_module)
         self._job = _described(spec)
         self.has_new_rules = plan_version.of(spec.code.pipeline) >= 5
         """False for a stored job whose functions share one seed, and may draw before a `split`."""
@@ -56,13 +57,6 @@ class Randomness:
         """For each `NumberStream` of the task, its generators with their swapped-out states."""
         self.unused_states: set[bytes] = set()
         """The pickled states at which streams begin. No number was drawn to reach these states."""
-
-    def __enter__(self) -> "Randomness":
-        sys.meta_path.insert(0, self)
-        return self
-
-    def __exit__(self, *error: object) -> None:
-        sys.meta_path.remove(self)
 
     def loading(self) -> None:
         """Seed the generators before the job's code is loaded."""
@@ -173,29 +167,10 @@ class Randomness:
                 else:
                     _seed(module, self._job)
 
-    def find_spec(
-        self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
-    ) -> ModuleSpec | None:
-        """Make importing `numpy.random` seed it. See `importlib.abc.MetaPathFinder`."""
-        if name != _NUMPY:
-            return None
-        others = (finder for finder in sys.meta_path if finder is not self)
-        specs = (finder.find_spec(name, path, target) for finder in others)
-        spec = next(filter(None, specs), None)
-        if spec is not None and spec.loader is not None:
-            vars(spec.loader)["exec_module"] = self._seeding(spec.loader.exec_module)
-        return spec
-
-    def _seeding(self, run: Callable[[ModuleType], None]) -> Callable[[ModuleType], None]:
-        """Extend a loader's `exec_module`, so that it seeds the new module."""
-
-        def run_and_seed(module: ModuleType) -> None:
-            run(module)
-            _seed(module, self._job)
-            if self._task:
-                self._seed_for_task(module)
-
-        return run_and_seed
+    def _seed_new_module(self, module: ModuleType) -> None:
+        _seed(module, self._job)
+        if self._task:
+            self._seed_for_task(module)
 
 
 def common_seeds(spec: JobSpec) -> list[str]:

@@ -19,9 +19,10 @@ from mapreduce.engine.plan.specs import (
 from mapreduce.engine.usercode.isolation import per_process
 from mapreduce.engine.usercode.isolation.codestate import KEPT_BYTES, CodeState
 from mapreduce.engine.usercode.isolation.input_summary import summary_of
-from mapreduce.engine.usercode.isolation.processstate import ProcessState
 from mapreduce.engine.usercode.isolation.randomness import Randomness
 from mapreduce.engine.usercode.isolation.working_folder import current_folder, working_in
+from mapreduce.engine.usercode.settings import sending
+from mapreduce.engine.usercode.settings.snapshots import BetweenTasks, ProcessState
 from mapreduce.engine.usercode.shipping import lazy_imports
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.engine.usercode.shipping.ownership import forget_modules
@@ -75,6 +76,7 @@ class TaskCode:
         self._modules = set(sys.modules)
         self._before = ProcessState()
         self._resources.callback(self._before.restore)
+        self._sent_settings = self._resources.enter_context(contextlib.ExitStack())
         self._randomness = self._resources.enter_context(Randomness(spec))
         scope = per_process.new_scope(
             self._randomness.apart, keep and functools.partial(keep, spec)
@@ -109,11 +111,12 @@ class TaskCode:
         self._saving_s = 0.0
         self._watch_part(subjob, task_spec)
         self._randomness.begin(subjob, task_spec, summary_of(subjob, task_spec, self._side_files))
+        results_made = self._scope.results_made
         try:
             with self._randomness.reseeded(self._code.generators), working_in(self._folder):
                 yield self._code.program
         finally:
-            self._process.restore()
+            self._settings.restore(has_new_results=self._scope.results_made != results_made)
 
     @property
     def has_results(self) -> bool:
@@ -164,11 +167,13 @@ class TaskCode:
             self._folder = current_folder()  # If the code called `chdir`, its tasks run there.
         # An earlier run in this process may have had a source file of the same name.
         self._replaced = {name for name in before if sys.modules.get(name) is not before[name]}
+        # The program may have changed a setting after one of its modules had set it at import.
+        sending.apply(program.settings, self._sent_settings)
         began = time.perf_counter()
         self._code = self._snapshot(program)
         self._saving_s = time.perf_counter() - began
         self._has_parts = len(program.mappers) + len(program.steps) > FEW_PARTS
-        self._process = ProcessState()
+        self._settings = BetweenTasks()
         self._is_used = False
 
     def _snapshot(self, program: Program) -> CodeState:
@@ -187,6 +192,7 @@ class TaskCode:
         del self._code  # Free the old objects first, since two copies may not fit in memory.
         self._scope.forget(forget_modules(self._modules) | self._replaced)
         gc.collect()
+        self._sent_settings.close()
         self._before.restore()
         try:
             self._load_code()

@@ -15,6 +15,8 @@ from types import CodeType, FrameType, ModuleType
 _LOADING = "mapreduce.engine.usercode.shipping.loading"
 """The module that defines `SentModule`. Importing it would delay the first template process."""
 _PACKAGES = ("mapreduce", "dynamo")
+NO_LIBRARIES = sys.stdlib_module_names.union(_PACKAGES)
+"""The top-level modules of Python and of this project, as opposed to third-party libraries."""
 _INSTALLERS = ("site-packages", "dist-packages")
 """The names of folders into which pip, conda and apt install packages, in any environment."""
 

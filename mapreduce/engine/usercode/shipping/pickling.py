@@ -36,13 +36,8 @@ import msgspec
 from mapreduce.api import Step
 from mapreduce.engine.plan import options
 from mapreduce.engine.plan.specs import Code, Compared, StepSpec
-from mapreduce.engine.usercode.shipping import (
-    lazy_annotations,
-    lazy_imports,
-    loading,
-    log_levels,
-    structs,
-)
+from mapreduce.engine.usercode.settings import sending
+from mapreduce.engine.usercode.shipping import lazy_annotations, lazy_imports, loading, structs
 from mapreduce.engine.usercode.shipping.imports import codes_in, imported_by, location_of_name
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.engine.usercode.shipping.ownership import installed_folders, is_own_file, location_of
@@ -73,6 +68,7 @@ def pickle_program(
     sent_as_files: Collection[str] = (),
     needed: Collection[tuple[str, str]] = (),
     is_strict: bool = False,
+    variables: Collection[str] | None = None,
     compare: Callable[[list[Any], Set[str]], Compared] = lambda code, by_value: Compared(),
 ) -> tuple[Code, bytes]:
     """Pickle the code of a running program. Returns its description and the pickle.
@@ -84,7 +80,8 @@ def pickle_program(
 
     The pickle contains everything that the job's code uses from these modules. It also contains
     their other classes, so that objects of these can be keys and values. `needed` are further names
-    that tasks use, each with its module.
+    that tasks use, each with its module. If the job's environment `variables` are passed, it also
+    contains the settings of this process, except those that these variables choose.
 
     Modules that functions import when they are called are imported now. Such an import may never
     run, so what it would need is left out if that can't be pickled, unless `is_strict`.
@@ -102,7 +99,8 @@ def pickle_program(
         own_needed = {name for name in needed if sys.modules.get(name[0]) in own}
         try:
             with _registering, _by_value(own):
-                data, pickler = _pickled(program, own, late | own_needed)
+                settings = b"" if variables is None else sending.of_program(variables, _dumps_code)
+                data, pickler = _pickled(program, own, late | own_needed, settings)
         except JobError:
             if is_strict or not late:
                 raise
@@ -120,8 +118,7 @@ def pickle_program(
         of_items = [vars(sys.modules[m]).get(name) for m, name in needed if m in sys.modules]
         code = [*pickler.code, *(value for value in of_items if isinstance(value, _CODE))]
         compared = compare(code, {m.__name__ for m in own} - left_out | {"__main__"})
-    levels = log_levels.of_program()
-    return Code(kind="pickle", filename=filename, compared=compared, log_levels=levels), data
+    return Code(kind="pickle", filename=filename, compared=compared), data
 
 
 @contextlib.contextmanager
@@ -136,7 +133,9 @@ def _by_value(modules: Iterable[ModuleType]) -> Iterator[None]:
             cloudpickle.unregister_pickle_by_value(module)
 
 
-def _pickled(program: Program, own: Iterable[ModuleType], late: _Names) -> tuple[bytes, "_Pickler"]:
+def _pickled(
+    program: Program, own: Iterable[ModuleType], late: _Names, settings: bytes
+) -> tuple[bytes, "_Pickler"]:
     """Pickle the program, the globals it needs, and its source files, for `loading.load`.
 
     Return the pickle, and a pickler that has seen only the job's own code.
@@ -156,8 +155,8 @@ def _pickled(program: Program, own: Iterable[ModuleType], late: _Names) -> tuple
     names = others | _by_name([*code_pickler.functions, *code_pickler.sentinels]) | needed
     for module, _ in names:
         pickler.copy_of(vars(sys.modules[module]))
-    # The sources and modules come last, as they are collected while the rest is pickled.
-    pickler.dump((tuple(program), names, pickler.sources, pickler.modules))
+    # The sources and modules follow the code, as they are collected while it is pickled.
+    pickler.dump((tuple(program), names, pickler.sources, pickler.modules, settings))
     return file.getvalue(), code_pickler
 
 
@@ -305,6 +304,11 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
 def dumps(value: Any) -> bytes:
     """Pickle a value for another process, with the classes that a script has defined."""
     return bytes(cloudpickle.dumps(value))
+
+
+def _dumps_code(value: Any) -> bytes:
+    _Pickler(file := io.BytesIO()).dump(value)
+    return file.getvalue()
 
 
 def dump_value(value: Any, file: Any, reduce: Callable[[Any], Any], modules: Set[str]) -> Any:

@@ -1,8 +1,8 @@
 """The form in which the pickle of a program is stored.
 
-Any user can read a job's code, so the values of `env` are cut out of it, leaving *holes*. Tasks
-fill the holes from their own `env`. A large pickle is stored as a side file, which has no size
-limit.
+Any user can read a job's code, so the values of `env` and `secrets` are cut out of it, leaving
+*holes*. Tasks fill the holes from their own spec. A large pickle is stored as a side file, which
+has no size limit.
 
     stored = pickle | holes | ""        "" means that the code is in the side file `CODE_FILE`
     holes  = HOLES, then a list in msgpack of: bytes of the pickle | [variable, size of its value]
@@ -34,7 +34,7 @@ def secrets_in(env: Mapping[str, str]) -> dict[str, str]:
 
 def stored(spec: JobSpec, pickled: bytes) -> tuple[JobSpec, bytes]:
     """Return the spec and code to store, without secrets, and with large code as a side file."""
-    code = _with_holes(pickled, spec.env)
+    code = _with_holes(pickled, spec.env | spec.secrets)
     if len(code) <= LARGE_BYTES:
         return spec, code
     side = SideFile(name=CODE_FILE, path="", content=code)
@@ -49,7 +49,7 @@ def fetched(spec: JobSpec, code: bytes, find_file: Callable[[str], Path]) -> byt
 
 def pickle_of(spec: JobSpec, code: bytes) -> bytes:
     """Recover the original pickle from the code that `fetched` returns."""
-    return filled(code, spec.env)
+    return filled(code, spec.env | spec.secrets)
 
 
 def _with_holes(pickled: bytes, env: Mapping[str, str]) -> bytes:
@@ -76,8 +76,9 @@ def filled(code: bytes, env: Mapping[str, str]) -> bytes:
 
 def _value(env: Mapping[str, str], name: str, size_bytes: int) -> bytes:
     if len(value := env.get(name, "").encode()) != size_bytes:
+        variable = name.partition(":")[0]
         raise JobError(
-            f"the job's code contains the value of the environment variable {name}, which is not "
-            "stored with it: give the variable the value that the job was created with"
+            f"the job's code contains the value of the environment variable {variable}, which is "
+            "not stored with it: give the variable the value that the job was created with"
         )
     return value

@@ -23,8 +23,6 @@ VARIABLE = "the variable "
 """Followed by the name of an environment variable."""
 DECLARED = " of depends_on"
 """Preceded by a path."""
-TIME_ZONE = "the time zone"
-LOCALE = "the locale"
 
 
 def checksum(variable: str) -> int:

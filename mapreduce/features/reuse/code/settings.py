@@ -1,45 +1,45 @@
 """The settings of a process that change what the same code computes."""
 
 import ast
-import codecs
-import decimal
 import hashlib
 import linecache
-import locale
 import os
 import sys
-import time
 from collections.abc import Collection, Mapping
 from importlib import import_module
 from types import ModuleType
 from typing import Any
 
-from mapreduce.engine.usercode.shipping.ownership import is_own_file
-from mapreduce.features.reuse.code.messages import LOCALE, TIME_ZONE
+from mapreduce.engine.usercode.settings import sending
+from mapreduce.engine.usercode.settings.table import LOCALE, SETTINGS
+from mapreduce.engine.usercode.shipping.ownership import NO_LIBRARIES, is_own_file
+from mapreduce.features.reuse.code.origins import Modules
 from mapreduce.features.reuse.code.reach import Reach
-
-_CATEGORIES = (locale.LC_COLLATE, locale.LC_MONETARY, locale.LC_NUMERIC, locale.LC_TIME)
-_NO_LIBRARIES = sys.stdlib_module_names | {"dynamo", "mapreduce"}
 
 
 def ingredients(reach: Reach, *, has_executables: bool) -> dict[str, str]:
     """Return the process settings, such as time zone and locale, that can affect results."""
-    context = decimal.getcontext()
-    locales = [locale.getencoding(), *map(locale.setlocale, _CATEGORIES)]
-    if sys.flags.utf8_mode and codecs.lookup(locales[0]).name != "utf-8":
-        locales.append("UTF-8 mode")  # `open` then ignores the locale's encoding.
+    effects = of_process()
     if has_executables:  # Programs such as `sort` depend on the locale variables.
-        variables = sorted(os.environ.items())
-        locales += (
-            f"{name}={text}" for name, text in variables if name.startswith(("LANG", "LC_"))
-        )
+        for name, text in sorted(os.environ.items()):
+            if name.startswith(("LANG", "LC_")):
+                effects[LOCALE] += f" {name}={text}"
     return {
-        TIME_ZONE: f"{time.tzname} {time.timezone} {os.environ.get('TZ', '')}",
-        LOCALE: " ".join(locales),
-        "the context of decimal": f"{context.prec} {context.rounding}",
+        **effects,
         "the seed of hash()": _hash_seed(reach),
-        **_of_libraries(reach.libraries - _NO_LIBRARIES),
+        **_of_libraries(reach.libraries - NO_LIBRARIES),
     }
+
+
+def of_process() -> dict[str, str]:
+    """Describe each setting of this process that can change a result, by its name."""
+    effects = {setting.name: setting.effect() for setting in SETTINGS if setting.effect}
+    for name, changes in sending.changes_of_libraries().items():
+        reach = Reach(Modules())  # An option of pandas may be a function.
+        reach.add(name, changes)
+        reach.follow_values()
+        effects[name] = hashlib.sha256(ascii(reach.ingredients).encode()).hexdigest()
+    return effects
 
 
 def _hash_seed(reach: Reach) -> str:

@@ -43,7 +43,7 @@ def notes(notebook: Notebook, capsys):
         (True, "context().params", "it calls mapreduce.context()"),
         (True, "lambda: 0", "its result holds a function"),
         pytest.param(True, "Row(1)", "its result holds a Row", marks=ONLY_OLD_PYTHON),
-        (True, "open('table').read()", "table, which it names or has read, has changed"),
+        (True, "open('table').read()", "table, on which it depends, has changed"),
         (True, "per_process(list)()", "whose result is not kept"),
     ],
 )

@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 import time
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from types import SimpleNamespace
@@ -14,6 +15,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from mapreduce.engine.usercode.settings import of_python
 from mapreduce.features.outcomes import CodePrint, StepPrints
 from mapreduce.features.reuse.code import libraries, settings
 from mapreduce.features.reuse.code.values import Digests
@@ -401,7 +403,7 @@ def test_fingerprint_includes_versions_time_zone_locale_and_decimal_context(
     others = ("the time zone", "the locale", "the context of decimal")
     assert new.changes(old) == [f"{name} changed" for name in (*names, *others)]
     assert "the library pyarrow" in new.ingredients
-    patch.setattr(settings, "locale", SimpleNamespace(getencoding=lambda: "latin-1", setlocale=str))
+    patch.setattr(of_python, "locales", lambda: defaultdict(lambda: "sv_SE"))
     assert "the locale changed" in maps().changes(new)
 
 
@@ -440,8 +442,8 @@ def test_fingerprint_depends_on_utf8_mode_if_the_locale_has_another_encoding(
 ) -> None:
     def fingerprint(encoding, utf8_mode):
         flags = SimpleNamespace(hash_randomization=0, utf8_mode=utf8_mode)
-        monkeypatch.setattr(settings, "sys", SimpleNamespace(flags=flags))
-        monkeypatch.setattr(settings.locale, "getencoding", lambda: encoding)
+        monkeypatch.setattr(of_python, "sys", SimpleNamespace(flags=flags, modules=sys.modules))
+        monkeypatch.setattr("locale.getencoding", lambda: encoding)
         return source_fingerprints(tmp_path, {"job.py": PLAIN})[0].reduce
 
     assert fingerprint("UTF-8", 1).changes(fingerprint("UTF-8", 0)) == []

@@ -7,7 +7,7 @@ import logging
 
 import pytest
 
-from mapreduce.engine.usercode.shipping import log_levels
+from mapreduce.engine.usercode.settings import log_levels
 
 DEBUG, INFO, WARNING, ERROR = logging.DEBUG, logging.INFO, logging.WARNING, logging.ERROR
 

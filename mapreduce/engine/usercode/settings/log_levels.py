@@ -1,4 +1,4 @@
-"""Lets tasks log at the levels of the program that has started the job.
+"""Restores loggers between tasks, and lets tasks log at the levels of their program.
 
 Handlers and formats stay in the program. Tasks get no handler either, as that would turn their own
 `logging.basicConfig` off: their messages go to stderr by Python's handler of last resort.
@@ -6,6 +6,27 @@ Handlers and formats stay in the program. Tasks get no handler either, as that w
 
 import logging
 from collections.abc import Iterator, Mapping
+
+LAST_RESORT = logging.lastResort or logging.NullHandler()
+
+
+def loggers() -> list[tuple[logging.Logger, list[logging.Handler], int]]:
+    """Return each configured logger with its handlers and level."""
+    known = (logging.root, *logging.root.manager.loggerDict.values())
+    return [
+        (logger, logger.handlers.copy(), logger.level)
+        for logger in known
+        if isinstance(logger, logging.Logger) and (logger.handlers or logger.level)
+    ]
+
+
+def set_loggers(saved: list[tuple[logging.Logger, list[logging.Handler], int]]) -> None:
+    """Restore the handlers. If each task added one, every message would be logged several times."""
+    for logger, handlers, _ in loggers():
+        logger.handlers[:] = [h for h in handlers if type(h) is logging.NullHandler]
+    for logger, handlers, level in saved:
+        logger.handlers[:] = handlers
+        logger.setLevel(level)
 
 
 def of_program() -> dict[str, int]:
