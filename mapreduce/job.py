@@ -49,11 +49,13 @@ from mapreduce.engine.plan.specs import (
 from mapreduce.engine.processes import inheritance
 from mapreduce.engine.usercode import async_mappers, calling, functions, method_checks, preloading
 from mapreduce.engine.usercode.executables import streaming
+from mapreduce.engine.usercode.isolation import program_seeds
+from mapreduce.engine.usercode.isolation.program_seeds import FirstSeeds
 from mapreduce.engine.usercode.shipping import items, loading, pickling, sidefiles, stored_code
 from mapreduce.errors import InputMissing, JobError
 from mapreduce.executor.templates import early
 from mapreduce.features.checks import check_spec
-from mapreduce.features.environments import masking, program_secrets, variables
+from mapreduce.features.environments import lookups, masking, program_secrets, variables
 from mapreduce.features.environments import requirements as requirements_file
 from mapreduce.runners import dispatch, result_inputs
 from mapreduce.runners.result import OutputKind, Progress, RunResult, warn_of_modules
@@ -380,6 +382,7 @@ class Job:
             raise
         if temp_folder is not None:
             result._remove_with_me(temp_folder)
+        self._advance_generators(inputs, result._summary.drawn)
         warn_of_modules(result)
         return result
 
@@ -419,12 +422,21 @@ class Job:
         sources = self._inputs(inputs)
         env = variables.resolved(self.env)
         imports_all = same_machine and not self.modules_by_value
+        current = program_seeds.current()
+        seeds = [
+            program_seeds.combined(first.update(current) for first in self._first_seeds(step))
+            for step in self.steps
+        ]
         code, data = self._pickle(sources, env, imports_all=imports_all, run_ends=_run_ends)
         code = msgspec.structs.replace(
             code, libraries=preloading.of_program(), pipeline=plan_version.record()
         )
+        if not same_machine:
+            code = msgspec.structs.replace(code, program_variables=lookups.set_by_program())
         names = self.input_format, "pickle" if as_objects else self.output_format
         spec = self._with_files(self._build_spec(code, sources, output, *names), sources)
+        steps = (msgspec.structs.replace(s, seeds=own) for s, own in zip(spec.steps, seeds))
+        spec = msgspec.structs.replace(spec, steps=tuple(steps))
         if env:
             from mapreduce.features.own_modules import env_reads  # lazy: few jobs need it
 
@@ -435,6 +447,17 @@ class Job:
                 spec, partition_by="", overwrite_partitions=False, append=False
             )
         return stored_code.stored(program_secrets.with_secrets(spec, data), data)
+
+    def _first_seeds(self, step: Step) -> list[FirstSeeds]:
+        """Return the seeds of a step's operations. Unlike a dataset, a job takes new seeds."""
+        return [FirstSeeds()]
+
+    def _advance_generators(self, inputs: Iterable[Given], drawn: Sequence[str] | None) -> None:
+        """Advance the generators from which tasks drew, or with None those that the code names."""
+        program = self._program(inputs)
+        operations = [first for step in self.steps for first in self._first_seeds(step)]
+        keys = program_seeds.named_by(program) if drawn is None else drawn
+        program_seeds.advance(program, keys, operations)
 
     def _inference_options(self, store: Store | None, inputs: Sequence[Given]) -> dict[str, str]:
         """Sample the inputs, and return the options for `_compiled_with`.
@@ -462,19 +485,24 @@ class Job:
         """
         sources = self._inputs(inputs)
         sent = self._sent_modules()
-        return pickling.pickle_program(
-            self._program(sources),
-            same_machine=imports_all,
-            sent_as_files=sent,
-            needed={
-                name
-                for sent_items in items.paths_of(self.steps, sources)
-                for name in sent_items._names
-            },
-            is_strict=self.modules_by_value,
-            variables=env,
-            compare=functools.partial(_compared, sent=sent, env=env or {}, run_ends=run_ends),
+        needed = {name for part in items.paths_of(self.steps, sources) for name in part._names}
+        subclasses: list[type] = []
+        compare = functools.partial(
+            _compared, subclasses=subclasses, sent=sent, env=env or {}, run_ends=run_ends
         )
+        while True:  # Subclasses are found only in code that is pickled, and may lead to more code.
+            program = self._program(sources)._replace(subclasses=tuple(subclasses))
+            pickled = pickling.pickle_program(
+                program,
+                same_machine=imports_all,
+                sent_as_files=sent,
+                needed=needed,
+                is_strict=self.modules_by_value,
+                variables=env,
+                compare=compare,
+            )
+            if len(subclasses) == len(program.subclasses):
+                return pickled
 
     def _sent_modules(self) -> set[str]:
         return {Path(path).name.partition(".")[0] for path in self.modules}

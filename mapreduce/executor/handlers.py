@@ -37,7 +37,7 @@ from mapreduce.features.environments import masking
 from mapreduce.features.environments.requirements import InstallTask
 from mapreduce.features.outcomes import FullResult
 from mapreduce.features.remembering import places
-from mapreduce.features.reuse.code.messages import FingerprintTask, LookTask
+from mapreduce.features.reuse.code.messages import FingerprintTask, LookTask, seeds_of
 from mapreduce.features.skipping.record_ranges import SomeRecords, all_records
 from mapreduce.features.skipping.selection import SelectedTask
 
@@ -98,10 +98,12 @@ def _run_map_or_reduce(
     ):
         task.context._engine.hide_secrets = functools.partial(masking.masked, env=env)
         with (
-            loaded.recorder.task(subjob, task_spec, host.scratch) as reads_of,
+            loaded.recorder.task(
+                subjob, task_spec, host.scratch, loaded.code.kept_loads
+            ) as reads_of,
             _report_progress(host.reporter, task),
             host.meter.measuring(task),
-            loaded.reloads.measuring() as reload_seconds,
+            loaded.reloads.measuring(),
         ):
             done = attempts.run_attempt(task, functools.partial(masking.counter_name, env=env))
         loaded.loader.check()
@@ -111,13 +113,14 @@ def _run_map_or_reduce(
             reads = replace(reads, never=f"{min(operations)} rejected all items of a task")
         elif subjob.spec.protects_output and (loss := heavy_loss(done.sightings.values())):
             reads = replace(reads, never=masking.masked(loss, env))
-        result = FullResult(
-            **asdict(done), reads=reads, isolation=loaded.code.cost, reload_seconds=reload_seconds
-        )
+        result = FullResult(**asdict(done), reads=reads, isolation=loaded.code.cost)
         result = host.meter.completed(result, task)
         warnings = loaded.warnings() + masking.counter_warnings(task.context.counters, env)
     if warnings:
         result = replace(result, notes=result.notes + warnings)
+    if drawn := loaded.code.drawn:
+        context = reads.context | seeds_of(subjob.spec.steps[subjob.step], drawn)
+        result = replace(result, drawn=drawn, reads=replace(reads, context=context))
     if subjob.compares_libraries:
         result = replace(result, libraries=loaded.libraries, worker=host.allowance.worker)
     return masking.result(result, env)

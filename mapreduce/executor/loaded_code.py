@@ -2,11 +2,12 @@
 
 import contextlib
 import functools
+import os
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast
 
 from dynamo.store import Store
 from mapreduce.data.inputs import Files
@@ -22,10 +23,16 @@ from mapreduce.engine.usercode.shipping.shadowing import shadowed_by
 from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.errors import JobError
 from mapreduce.features.diagnostics.reloads import ReloadWatch
+from mapreduce.features.environments import lookups
+from mapreduce.features.own_modules import beside, log_records
 from mapreduce.features.reuse.code.recording import Recorder
 
 if TYPE_CHECKING:
     from mapreduce.features.own_modules.comparison import Comparison
+
+T = TypeVar("T")
+
+_of_pool = contextlib.ExitStack()
 
 
 class Loader(NamedTuple):
@@ -86,19 +93,33 @@ def loader_for(
 ) -> Iterator[Loader]:
     """Yield the loader of a job's code. During the block, tasks' process pools can load it too."""
     load = functools.partial(loading.load, spec, code, run, beside_program=beside_program)
-    if not (path := spec.code.compared.values):
-        with pools.code_importable(spec, code, run, scratch):
-            yield Loader(load)
-        return
+    options = spec.code.beside, spec.code.compared.values, spec.code.program_variables, [*spec.env]
+    in_pool = f"import {__name__}\n_loaded = {__name__}.load_in_pool(_load, *{options!a})"
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(pools.code_importable(spec, code, run, scratch, in_pool))
+        yield _loader(spec.code.compared.values, load, stack)
+
+
+def load_in_pool(
+    load: Callable[[], T], beside_path: str, values_path: str, required: list[str], env: list[str]
+) -> T:
+    """Load the job's code in a process that a task's pool has started, and that runs no other."""
+    logs = _of_pool.enter_context(beside.entered(beside_path))
+    _of_pool.enter_context(lookups.required(required))
+    loaded = _loader(values_path, load, _of_pool).load()
+    if logs:
+        secrets = {name: os.getenv(name, "") for name in env}
+        _of_pool.enter_context(log_records.sent_to(logs, secrets))
+    return cast("T", loaded)
+
+
+def _loader(values_path: str, load: Callable[[], Any], stack: contextlib.ExitStack) -> Loader:
+    if not values_path:
+        return Loader(load)
     from mapreduce.features.own_modules import task_values  # many jobs have no modules of their own
 
-    module = task_values.__name__
-    in_pool = f"import {module}\n_loaded = {module}.load_in_pool({path!a}, _load)"
-    with (
-        pools.code_importable(spec, code, run, scratch, in_pool),
-        contextlib.closing(task_values.ProgramValues(path)) as values,
-    ):
-        yield Loader(functools.partial(values.load, load), values.check_tables)
+    values = stack.enter_context(contextlib.closing(task_values.ProgramValues(values_path)))
+    return Loader(functools.partial(values.load, load), values.check_tables)
 
 
 def with_requirements(
@@ -176,6 +197,8 @@ class CodeLoader:
             modules = side_files.modules()
             self._check_versions(modules)
             imports.enter_context(sidefiles.importable(modules))
+            logs = imports.enter_context(beside.entered(spec.code.beside))
+            imports.enter_context(lookups.required(spec.code.program_variables))
             loader = imports.enter_context(loader_for(spec, code, run, self._scratch))
             imports.callback(forget_modules, set(sys.modules))
             recorder = Recorder(spec, self._scratch)
@@ -188,6 +211,8 @@ class CodeLoader:
                 raise
             self._loaded_before.add(run)
             imports.callback(task_code.close)
+            if logs:  # The program has seen the records of its own imports.
+                imports.enter_context(log_records.sent_to(logs, spec.env))
             self._loaded = Loaded(
                 run, task_code, side_files, recorder, loader, comparison_for(spec)
             )

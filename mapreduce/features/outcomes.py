@@ -16,8 +16,8 @@ from mapreduce.engine.scheduling.usage import Usage
 from mapreduce.features.findings import HeavyKey as HeavyKey
 from mapreduce.features.findings import HotLine as HotLine
 
-RELOADS = "reloads"
-"""The subject of the note about `FullResult.reload_seconds`."""
+RELOADS = "slow: tasks spend much of their time computing "
+"""The beginning of the line that a task prints about repeated loads."""
 
 
 class Skipped(msgspec.Struct, frozen=True, kw_only=True):
@@ -77,7 +77,8 @@ class Reads(msgspec.Struct, frozen=True, omit_defaults=True):
     context: dict[str, str] = {}
     """The values of the context fields `job`, `run` and `task`, if the task read them.
 
-    If the task skipped records, the job's time and memory limits are included too.
+    So are the program's arguments if the task read them, the program's seeds if it drew random
+    numbers, and the job's time and memory limits if it skipped records.
     """
     never: str = ""
     """Why the task can't be reused, for example because its reads are not all known."""
@@ -154,6 +155,9 @@ class StepPrints(msgspec.Struct, frozen=True):
 class FullResult(TaskResult, frozen=True, kw_only=True):
     """The result of a task, with the fields of each feature."""
 
+    drawn: tuple[str, ...] = ()
+    """The random generators from which the task has drawn, which its program then advances."""
+
     # mapreduce.features.diagnostics
     usage: Usage = Usage()
     largest_key: LargestKey | None = None
@@ -161,8 +165,6 @@ class FullResult(TaskResult, frozen=True, kw_only=True):
     """Set by the task that computes the split points of a total order; heaviest first."""
     profile: tuple[HotLine, ...] = ()
     isolation: IsolationCost | None = None
-    reload_seconds: dict[str, float] = msgspec.field(default_factory=dict)
-    """The time spent refilling each cache or global that isolation had reset."""
     shuffle_core: str = ""
     """The shuffle implementation in the task's process: "compiled" or "python"."""
 

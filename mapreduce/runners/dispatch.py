@@ -1,17 +1,18 @@
 """Dispatch to the runners that treat plain paths as local files: all except "cluster"."""
 
 import contextlib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
 
 from mapreduce.data.held_files import written_files
 from mapreduce.data.locations import with_home
-from mapreduce.engine.plan.specs import Compared, JobSpec
+from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.processes import inheritance
 from mapreduce.engine.usercode.shipping import recursion
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.errors import JobError
+from mapreduce.features.own_modules import beside
 from mapreduce.features.remembering import places
 from mapreduce.runners import display
 from mapreduce.runners.local import pipes
@@ -42,12 +43,13 @@ def run_with(
     spec = replace(spec, inputs=inputs, output=with_home(spec.output))
     if runner != "inline":
         spec = recursion.with_import_sites(spec)
-    _check_edits(spec.code.compared, runner)
     with (
         _sparing_cleanup(),
+        _beside_program(spec, runner) as (spec, receive_logs),
         pipes.copied(spec, progress=progress is True) as spec,
-        display.opened(progress, is_inline=runner == "inline") as on_status,
+        display.opened(progress, is_inline=runner == "inline") as shown,
     ):
+        on_status = display.Display(lambda status: receive_logs(), shown)
         if not (runner or processes) and (rendezvous := inheritance.allocation()):
             from mapreduce.runners.cluster import allocation
 
@@ -83,12 +85,14 @@ def _sparing_cleanup() -> contextlib.AbstractContextManager[None]:
     return signals.sparing_cleanup()
 
 
-def _check_edits(used: Compared, runner: str | None) -> None:
-    """Raise `JobError` if tasks would import a module that was edited since the program did.
+def _beside_program(
+    spec: JobSpec, runner: str | None
+) -> contextlib.AbstractContextManager[tuple[JobSpec, Callable[[], None]]]:
+    """Return `beside.offered` if a program's tasks share its disk."""
+    if spec.code.kind == "pickle" and runner != "spark":
+        return beside.offered(spec, is_inline=runner == "inline")
+    if spec.code.compared.modules:
+        from mapreduce.features.own_modules import edits  # few jobs need it
 
-    The inline runner imports nothing, so it needs no check unless modules are sent as files.
-    """
-    if used.modules and (runner != "inline" or used.locations):
-        from mapreduce.features.own_modules import edits
-
-        edits.check(used.modules)
+        edits.check(spec.code.compared.modules)
+    return contextlib.nullcontext((spec, lambda: None))

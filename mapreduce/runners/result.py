@@ -27,7 +27,7 @@ from mapreduce.engine.plan.reject_limit import REJECTED_COUNTER
 from mapreduce.engine.scheduling.status import JobStatus
 from mapreduce.engine.usercode.current import RETRIES_COUNTER
 from mapreduce.errors import JobError
-from mapreduce.features.outcomes import RELOADS, HotLine
+from mapreduce.features.outcomes import HotLine
 from mapreduce.features.own_modules import OWN_MODULES
 from mapreduce.features.report.summary import SkippedRecord, Summary
 from mapreduce.features.reuse.wording import explains_rerun
@@ -280,7 +280,6 @@ def warn(result: RunResult) -> None:
     """
     others = (note for note in result.notes if not note.subject.startswith(OWN_MODULES))
     _print_once(str(note) for note in others if note.topic == "warning" or _is_repeated(note))
-    _print_once(str(note) for note in result.notes if note.subject == RELOADS)
     _print_once(str(note) for note in result.notes if note.topic == DELETED)
     if count := result.counters.get("skipped_records"):
         _print_once([f"warning: skipped records: {count:,}{_origins(result._summary.skipped)}"])

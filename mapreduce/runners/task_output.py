@@ -4,6 +4,7 @@ import sys
 from collections import Counter
 
 from mapreduce.engine.usercode.current import FIRST_REJECT
+from mapreduce.features.outcomes import RELOADS
 from mapreduce.terminal import safe_text
 
 TASK_LINES = 100
@@ -29,8 +30,8 @@ class Printed:
         """For each task, the output of the attempt that was shown last."""
         self._lines: Counter[str] = Counter()
         """The number of lines shown for each task. The key "" holds the total."""
-        self._first_to_reject: dict[str, str] = {}
-        """For each operation that rejects items, the only task whose traceback is shown."""
+        self._first_to_tell: dict[str, str] = {}
+        """The only task whose lines are shown about reloads, or about an operation's rejects."""
 
     @property
     def is_full(self) -> bool:
@@ -59,9 +60,9 @@ class Printed:
 
     def _show_lines(self, task: str, lines: list[str]) -> None:
         for line in lines:
-            if line.startswith(FIRST_REJECT):
-                operation = line.partition(": ")[0]
-                if self._first_to_reject.setdefault(operation, task) != task:
+            if line.startswith((FIRST_REJECT, RELOADS)):
+                subject = line.partition(": ")[0]
+                if self._first_to_tell.setdefault(subject, task) != task:
                     continue
             self._lines.update(("", task))
             if self.is_full:

@@ -9,7 +9,7 @@ Stored jobs contain pickled operations, so a renamed class needs a line in
 
 import enum
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, ClassVar, NamedTuple, NoReturn
 
 from mapreduce.api import Context
@@ -24,6 +24,7 @@ from mapreduce.data.locations import ITEMS, RANGE
 from mapreduce.data.outputs.parts import portion_id
 from mapreduce.dataset.base.fields import Field
 from mapreduce.engine.usercode.awaiting import is_async
+from mapreduce.engine.usercode.isolation.program_seeds import FirstSeeds
 from mapreduce.engine.usercode.stop_iteration import guarded
 from mapreduce.errors import JobError, is_placed, place_of, raised_by
 
@@ -177,7 +178,24 @@ class MakesKeys(Operation):
 
 
 @dataclass(frozen=True)
-class Call(Operation):
+class MayDraw(Operation):
+    """An operation whose function may draw random numbers. Its copies share `first_seeds`."""
+
+    first_seeds: FirstSeeds = field(
+        default_factory=FirstSeeds, kw_only=True, compare=False, repr=False
+    )
+
+    @property
+    def functions(self) -> tuple[object, ...]:
+        """The operation's functions, among which may be None and `Field`s."""
+        raise NotImplementedError
+
+
+type.__setattr__(MayDraw, "first_seeds", FirstSeeds())  # for the jobs that 0.9.0 has stored
+
+
+@dataclass(frozen=True)
+class Call(MayDraw):
     """An operation that calls the function that the user has given to `method`."""
 
     function: Callable[..., Any]
@@ -185,6 +203,10 @@ class Call(Operation):
 
     def __post_init__(self) -> None:
         check_function(self.method, self.function)
+
+    @property
+    def functions(self) -> tuple[object, ...]:
+        return (self.function,)
 
     @property
     def label(self) -> str:

@@ -158,7 +158,7 @@ class _Method(OwnMethod):
             split_at = refused_draws.last_split_in(operations)
         if self.__self__.recomputed == len(operations):
             refused_draws.RECOMPUTED.watch_task(operations, context)
-        seeds = FunctionSeeds()
+        seeds = FunctionSeeds(operations)
         keyed_types = types
         for at, operation in enumerate(operations):
             if split_at and at == split_at:
@@ -225,6 +225,12 @@ def mark_chains_before_splits(steps: Sequence[Step]) -> None:
         for source, mapper in zip(inputs_in(step.inputs), mappers, strict=True):
             if mark(mapper, step, feeds_split):
                 feeding.add(id(source.path))
+
+
+def chains_in(step: Step) -> list[Chain]:
+    """Return each of a step's chains once, beginning with the mappers."""
+    mappers, reducer = chains_of(step)
+    return list(dict.fromkeys(filter(None, (*mappers, reducer))))
 
 
 def portion_records(step: Step) -> int:

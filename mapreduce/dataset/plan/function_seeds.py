@@ -22,11 +22,10 @@ from typing import Any, TypeGuard
 from mapreduce.api import Context
 from mapreduce.data.formats import tabular
 from mapreduce.dataset.base.fields import Field
-from mapreduce.dataset.base.operations import Call, Items, Operation, TypesAround, name_of
+from mapreduce.dataset.base.operations import Call, Items, MayDraw, Operation, TypesAround, name_of
 from mapreduce.dataset.verbs.awaited import Awaited
 from mapreduce.dataset.verbs.functions import ItemCall
 from mapreduce.dataset.verbs.groups import Fold, MapGroups
-from mapreduce.dataset.verbs.keying import KeyBy
 from mapreduce.dataset.verbs.summaries import FoldItems
 from mapreduce.engine.usercode.isolation import randomness
 from mapreduce.engine.usercode.isolation.named_generators import NamedGenerators
@@ -47,8 +46,12 @@ def first_name(operations: Sequence[Operation]) -> str:
 class FunctionSeeds:
     """Runs the operations of one task, each function with its own `NumberStream`."""
 
-    def __init__(self) -> None:
+    def __init__(self, operations: Sequence[Operation]) -> None:
         self._seeds = randomness.of_running_task()
+        if self._seeds and (drawing := with_functions(operations)):
+            # The task's own seed serves the functions that have no stream, or that draw late.
+            plain = (op for op in drawing if not _has_stream(op) and _names_generator(op))
+            self._seeds.follow(next(plain, drawing[0]).first_seeds.seeds)
         self._occupied: set[int] = set()
         self._functions: list[_Seeded] = []
         self._labels_hash = 0
@@ -76,7 +79,8 @@ class FunctionSeeds:
             if self._first_item_hash is None:
                 self._first_item_hash = _hash_of_beginning(arguments)
             name = f"{labels_hash} {self._first_item_hash}"
-            return NumberStream(seeds, name, self._occupied, NamedGenerators(operation.function))
+            named = NamedGenerators(operation.function)
+            return NumberStream(seeds, name, operation.first_seeds.seeds, self._occupied, named)
 
         function = _Seeded(operation.function, new_stream)
         self._functions.append(function)
@@ -94,13 +98,17 @@ class FunctionSeeds:
 
 def functions_in(operations: Iterable[Operation]) -> list[object]:
     """Return the user's functions that some operations call."""
-    functions: list[object] = []
-    for operation in operations:
-        if isinstance(operation, Call | Awaited):
-            functions.append(operation.function)
-        elif isinstance(operation, KeyBy) and not isinstance(operation.key, Field | None):
-            functions.append(operation.key)
-    return functions
+    functions = (f for op in operations if isinstance(op, MayDraw) for f in op.functions)
+    return [function for function in functions if not isinstance(function, Field | None)]
+
+
+def with_functions(operations: Iterable[Operation]) -> list[MayDraw]:
+    return [op for op in operations if isinstance(op, MayDraw) and functions_in([op])]
+
+
+def _names_generator(operation: Operation) -> bool:
+    named = NamedGenerators(functions_in([operation]))
+    return bool(named.objects()) or any(module in named for module in randomness.modules())
 
 
 def _has_stream(operation: Operation) -> TypeGuard[Call]:

@@ -9,7 +9,6 @@ It also fails if the program has meanwhile used a generator object that the func
 
 import contextlib
 import itertools
-import pickle
 import weakref
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator
@@ -19,16 +18,16 @@ from typing import Any, NamedTuple
 from mapreduce.api import Step, inputs_in
 from mapreduce.dataset.base.operations import Operation
 from mapreduce.dataset.plan import sources
-from mapreduce.dataset.plan.chains import Chain, chains_of, seed_names
+from mapreduce.dataset.plan.chains import chains_in, seed_names
 from mapreduce.dataset.plan.function_seeds import functions_in
 from mapreduce.dataset.plan.nodes import Apply, Node, Shuffle, in_order
 from mapreduce.dataset.running.actions import store_of
 from mapreduce.dataset.running.results import PipelineJob
 from mapreduce.dataset.shuffles.aggregation import PartialRows
 from mapreduce.dataset.verbs.summaries import CountItems, FoldItems
-from mapreduce.engine.usercode.isolation import randomness
 from mapreduce.engine.usercode.isolation.named_generators import NamedGenerators
-from mapreduce.engine.usercode.shipping.pickling import is_copied_with
+from mapreduce.engine.usercode.isolation.program_seeds import is_unused_since
+from mapreduce.engine.usercode.isolation.randomness import peek
 
 
 class _Tasks(NamedTuple):
@@ -43,8 +42,8 @@ class _FirstRun(NamedTuple):
     """How an action has run the functions of a node."""
 
     tasks: set[_Tasks]
-    generators: list[tuple[Any, bytes]]
-    """The generator objects that the functions name, each with its pickled state."""
+    generators: list[tuple[Any, int]]
+    """The generator objects that the functions name, each with its next number."""
 
 
 _earlier: weakref.WeakKeyDictionary[Node, dict[str, _FirstRun]] = weakref.WeakKeyDictionary()
@@ -78,7 +77,8 @@ def compared(
     changed = [
         node
         for node, run in earlier.items()
-        if not plan.repeats(node, run) or (not is_repeated and plan.has_other_seed(node, run))
+        if not plan.repeats(node, run)
+        or not (is_repeated or all(itertools.starmap(is_unused_since, run.generators)))
     ]
     if changed and not (persists and last in _earlier):
         _mark_recomputed(job.steps, _functions_of(earlier), _functions_of(changed))
@@ -98,34 +98,17 @@ class _Plan:
         self._tasks_of = _tasks_by_step(job)
         self._steps_of = _steps_by_function(job.steps)
         self._how = how
-        self._modules_by_value = job.modules_by_value
 
     def run_of(self, node: Node) -> _FirstRun:
         functions = _functions_of([node]).values()
         generators = (rng for function in functions for rng in NamedGenerators(function).objects())
         tasks = {self._tasks_of[id(step)] for step in self._steps(node)}
-        return _FirstRun(tasks, [(generator, _state(generator)) for generator in generators])
+        return _FirstRun(tasks, [(rng, peek(rng)) for rng in generators])
 
     def repeats(self, node: Node, earlier: _FirstRun) -> bool:
         """Return whether a node's functions run in the same tasks as in an earlier action."""
         pairs = itertools.product(self._steps(node), earlier.tasks)
         return any(self._has_tasks(step, tasks) for step, tasks in pairs)
-
-    def has_other_seed(self, node: Node, earlier: _FirstRun) -> bool:
-        """Return whether the program has since used a generator that seeds a node's functions."""
-        used = (rng for rng, state in earlier.generators if _state(rng) != state)
-        return any(self._is_sent(generator, node) for generator in used)
-
-    def _is_sent(self, generator: object, node: Node) -> bool:
-        # After `from random import choice`, tasks seed that generator themselves, unless they
-        # receive a pickled copy of `choice`.
-        if generator not in randomness.global_generators():
-            return True
-        runner = self._how.get("runner")
-        if runner == "inline":
-            return False
-        is_by_value = runner in ("cluster", "spark") or self._modules_by_value
-        return is_by_value or is_copied_with(generator, list(_functions_of([node]).values()))
 
     def _steps(self, node: Node) -> list[Step]:
         functions = _functions_of([node])
@@ -136,10 +119,6 @@ class _Plan:
             sources.is_divided_alike(source, other_format, lambda: store_of(self._how))
             for source, other_format in zip(inputs_in(step.inputs), tasks.formats)
         )
-
-
-def _state(generator: object) -> bytes:
-    return pickle.dumps(randomness.state_of(generator))
 
 
 def _is_summary(last: Node) -> bool:
@@ -165,16 +144,11 @@ def _functions_in(operations: Iterable[Operation]) -> dict[int, object]:
     return {id(function): function for function in functions_in(operations)}
 
 
-def _chains_in(step: Step) -> list[Chain]:
-    mappers, reducer = chains_of(step)
-    return list(dict.fromkeys(filter(None, (*mappers, reducer))))
-
-
 def _steps_by_function(steps: Iterable[Step]) -> dict[int, dict[int, Step]]:
     """Map each function's id to the steps that call the function, by their ids."""
     steps_of: dict[int, dict[int, Step]] = defaultdict(dict)
     for step in steps:
-        for chain in _chains_in(step):
+        for chain in chains_in(step):
             for function in _functions_in(chain.operations):
                 steps_of[function][id(step)] = step
     return steps_of
@@ -185,7 +159,7 @@ def _mark_recomputed(steps: Iterable[Step], known: Container[int], changed: Cont
 
     `known` and `changed` contain the ids of functions.
     """
-    for chain in (chain for step in steps for chain in _chains_in(step)):
+    for chain in (chain for step in steps for chain in chains_in(step)):
         for at, operation in enumerate(chain.operations):
             functions = _functions_in([operation])
             # What follows a new function is a new dataset, even if it calls a known function.

@@ -45,6 +45,7 @@ from mapreduce.dataset.base.operations import (
     Function,
     Items,
     MakesKeys,
+    MayDraw,
     OnTables,
     Operation,
     check_function,
@@ -260,7 +261,7 @@ def _column(name: str, wanted: Asked) -> _Column:
 
 
 @dataclass(frozen=True)
-class PartialRows(MakesKeys):
+class PartialRows(MakesKeys, MayDraw):
     """The map side of `aggregate`: yields (key, partial results) for each block of items."""
 
     keys: tuple[Function, ...]
@@ -271,9 +272,12 @@ class PartialRows(MakesKeys):
         return f"aggregate({', '.join(col.name for col in self.columns)})"
 
     @property
+    def functions(self) -> tuple[object, ...]:
+        return *self.keys, *(col.of for col in self.columns)
+
+    @property
     def may_change(self) -> bool:
-        functions = (*self.keys, *(col.of for col in self.columns))
-        return any(f is not None and type(f) is not Field for f in functions)
+        return any(f is not None and type(f) is not Field for f in self.functions)
 
     def wanted(self, following: Wanted) -> Wanted:
         if self.may_change or any(col.of is None and col.fold != "count" for col in self.columns):

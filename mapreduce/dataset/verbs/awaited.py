@@ -11,6 +11,7 @@ from mapreduce.api import Context
 from mapreduce.dataset.base.function_results import ConvertsResults
 from mapreduce.dataset.base.operations import (
     Items,
+    MayDraw,
     fail,
     items_in,
     label_of,
@@ -34,7 +35,7 @@ _RESULTS: dict[str, Callable[[Any, Any], Iterable[Any]]] = {
 
 
 @dataclass(frozen=True)
-class Awaited(Retryable, ConvertsResults):
+class Awaited(Retryable, ConvertsResults, MayDraw):
     method: str
     function: Callable[[Any], Any]
     concurrency: int
@@ -42,6 +43,10 @@ class Awaited(Retryable, ConvertsResults):
     """The batch size, or 0 if the function receives single items."""
     budget_bytes: int = 0
     may_grow = True  # an answer may be far larger than its request
+
+    @property
+    def functions(self) -> tuple[object, ...]:
+        return (self.function,)
 
     @property
     def label(self) -> str:

@@ -19,6 +19,7 @@ from mapreduce.dataset.base.operations import (
     Function,
     Items,
     KeepsRows,
+    MayDraw,
     OnTables,
     Operation,
     TypesAround,
@@ -31,7 +32,7 @@ from mapreduce.values.canonical import comparable
 
 
 @dataclass(frozen=True)
-class Top(KeepsRows):
+class Top(KeepsRows, MayDraw):
     """Yields the `count` largest items, in descending order."""
 
     count: int
@@ -41,6 +42,10 @@ class Top(KeepsRows):
     def __post_init__(self) -> None:
         if self.key is not None:
             check_function("top", self.key)
+
+    @property
+    def functions(self) -> tuple[object, ...]:
+        return (self.key,)
 
     @property
     def label(self) -> str:

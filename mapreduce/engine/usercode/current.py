@@ -231,12 +231,12 @@ def count_in_task(name: str) -> None:
 
 def reject_for_error(item: Any, reason: str, message: str) -> None:
     """Reject an item in the running task, and add an exception's message to its record."""
-    context()._reject(item, reason, message=message)
+    _own_context()._reject(item, reason, message=message)
 
 
 def reject_record(record: Any, reason: str) -> None:
     """Reject a bad record for the running task's reader."""
-    own = context()
+    own = _own_context()
     engine = own._task._engine
     engine.reader_drops = (engine.reader_drops or 0) + 1
     own._reject(record, reason)
@@ -244,7 +244,7 @@ def reject_record(record: Any, reason: str) -> None:
 
 def set_input_known(is_known: bool) -> None:
     """Set whether `context().input` is valid for the items that this thread processes."""
-    context()._reader = threading.get_ident() if is_known else None
+    _own_context()._reader = threading.get_ident() if is_known else None
 
 
 def input_known_before(items: Iterator[Any]) -> Iterator[Any]:
@@ -252,7 +252,7 @@ def input_known_before(items: Iterator[Any]) -> Iterator[Any]:
 
     It is invalid for the consumer, which may buffer items until the task reads another file.
     """
-    own = context()
+    own = _own_context()
     reader = threading.get_ident()
     own._reader = reader
     for item in items:

@@ -26,7 +26,9 @@ CALLERS = _paths(
     "mapreduce/api/", "mapreduce/dataset/", "mapreduce/hadoop/", "mapreduce/engine/usercode/"
 )
 """The packages that call the user's functions, which may be library functions like `numpy.load`."""
-PLUMBING = _paths("mapreduce/engine/usercode/shipping/", "mapreduce/engine/usercode/executables/")
+PLUMBING = _paths(
+    *(f"mapreduce/engine/usercode/{name}/" for name in ("shipping", "executables", "settings"))
+)
 """The subpackages of `CALLERS` that open files for the engine rather than for the user."""
 DATA_PATH = _paths(
     "mapreduce/data/", "mapreduce/engine/shuffle/", "mapreduce/engine/tasks/", "mapreduce/executor/"
@@ -36,6 +38,8 @@ PER_PROCESS, AWAITING = _paths(
     "mapreduce/engine/usercode/isolation/per_process.py", "mapreduce/engine/usercode/awaiting.py"
 )
 _TASK_RESOURCES = PER_PROCESS, *_paths("mapreduce/engine/usercode/task_context.py")
+_WRAPPERS = _paths("mapreduce/features/own_modules/file_guard.py")
+"""The modules that, like a library, open files for their callers."""
 _NOT_FOR_DATA = ("importlib", "zipimport", "/linecache.py", "/pkgutil.py", "/fsspec/asyn.py")
 """Library modules that open source files or server settings, rather than the user's data."""
 _FOR_PACKAGE_DATA = ("/importlib/resources/", "/importlib_resources/")
@@ -108,6 +112,8 @@ def _codes_of(frame: FrameType | None) -> Iterator[CodeType]:
 @functools.cache
 def _owner(file: str) -> Literal["user", "engine", ""]:
     """Return on whose behalf a source file runs, or "" for a library, which serves its caller."""
+    if file.startswith(_WRAPPERS):
+        return ""
     if file.startswith(PACKAGES):
         return "user" if file.startswith(CALLERS) and not file.startswith(PLUMBING) else "engine"
     if not file.startswith("<frozen ") and is_own_file(file):

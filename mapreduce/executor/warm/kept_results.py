@@ -20,7 +20,7 @@ from types import FunctionType
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 from mapreduce.engine.plan.specs import Dependency, JobSpec
-from mapreduce.engine.usercode import awaiting, current
+from mapreduce.engine.usercode import awaiting, current, program_arguments
 from mapreduce.engine.usercode.isolation import randomness
 from mapreduce.engine.usercode.isolation.per_process import current_scope
 from mapreduce.engine.usercode.isolation.taskcode import LoadedOnce
@@ -71,6 +71,7 @@ class _Kept:
     """The random generators' states before the call, if the function drew random numbers."""
     settings: Changes
     """The process settings that the function changed, such as the environment or log levels."""
+    has_read_arguments: bool
     instances: list[list[Any]] | None = None
     """For each of `classes`, its instances inside the result. None until they have been found.
 
@@ -192,11 +193,13 @@ class KeptResults:
             declared=spec.depends_on,
             seeds=seeds if has_drawn else {},
             settings=before.changes(),
+            has_read_arguments=program_arguments.were_read,
         )
         return new.value
 
     def _used_again(self, kept: _Kept) -> Any:
         watching.open_again(kept.sources.read)
+        program_arguments.were_read |= kept.has_read_arguments
         self._sources.update(kept.sources)
         return kept.value
 

@@ -1,6 +1,6 @@
 """Tells the user when tasks spend their time refilling a `functools.cache` or a lazy global.
 
-Isolation resets both after each task, so a model behind them is loaded again and again. If the
+Isolation resets both unless they contain only `loads`, so a dict is loaded again and again. If the
 job's code has such functions, a thread samples the stacks of each task. A sample is counted only if
 an earlier task of the process has loaded the same value.
 """
@@ -13,18 +13,17 @@ import threading
 import time
 import traceback
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import PurePath
 from types import CodeType, FrameType
 
-from mapreduce.engine.plan.notes import Note
-from mapreduce.features.outcomes import RELOADS, FullResult
+from mapreduce.features.outcomes import RELOADS
 from mapreduce.values.snapshots import IMMUTABLE
 
 INTERVAL_S = 0.05
 MIN_S = 3.0
 MIN_SHARE = 0.1
-"""Reloads are reported if they take `MIN_S` in all, and this fraction of the tasks' time."""
+"""Reloads are reported if they take `MIN_S` in one process, and this fraction of its time."""
 
 _Load = tuple[str, int]
 """The name of a cached function or a global, and a hash of the function's arguments."""
@@ -44,24 +43,34 @@ class ReloadWatch:
         }
         self._lazy = {code: spans for code in own_code if (spans := _lazy_globals(code))}
         self._earlier: set[_Load] = set()
+        self._seconds: defaultdict[str, float] = defaultdict(float)
+        self._total_s = 0.0
+        self._has_printed = False
 
     @contextlib.contextmanager
-    def measuring(self) -> Iterator[dict[str, float]]:
-        """Watch one task. After the block, the dict contains the seconds of reloads by name."""
-        seconds: dict[str, float] = {}
-        if not (self._cached or self._lazy):
-            yield seconds
+    def measuring(self) -> Iterator[None]:
+        """Watch one task, and print the note as soon as the reloads have taken long enough."""
+        if self._has_printed or not (self._cached or self._lazy):
+            yield
             return
         done = threading.Event()
-        thread = threading.Thread(target=self._sample, args=(seconds, done), daemon=True)
+        thread = threading.Thread(target=self._sample, args=[done], daemon=True)
         thread.start()
         try:
-            yield seconds
+            yield
         finally:
             done.set()
             thread.join()
+        name = max(self._seconds, key=self._seconds.__getitem__, default="")
+        if self._seconds[name] >= max(MIN_S, MIN_SHARE * self._total_s):
+            self._has_printed = True
+            print(
+                f"{RELOADS}{name} again, because caches and globals are reset between tasks. A "
+                "function with @mapreduce.per_process runs only once in each process.",
+                file=sys.stderr,
+            )
 
-    def _sample(self, seconds: dict[str, float], done: threading.Event) -> None:
+    def _sample(self, done: threading.Event) -> None:
         seen: set[_Load] = set()
         before = time.perf_counter()
         while not done.wait(INTERVAL_S):
@@ -69,7 +78,8 @@ class ReloadWatch:
             loads = self.current_loads()
             seen |= loads
             for name in {name for name, _ in loads & self._earlier}:
-                seconds[name] = seconds.get(name, 0.0) + now - before
+                self._seconds[name] += now - before
+            self._total_s += now - before
             before = now
         self._earlier |= seen
 
@@ -108,21 +118,3 @@ def _lazy_globals(code: CodeType) -> dict[str, range]:
         elif instruction.opname == "STORE_GLOBAL" and name in first_reads:
             spans.setdefault(name, range(first_reads[name], instruction.offset))
     return spans
-
-
-def notes(results: Sequence[FullResult]) -> Iterator[Note]:
-    """Yield a note about the slowest reload in the tasks of a step, if it is slow enough."""
-    totals: defaultdict[str, float] = defaultdict(float)
-    fresh = [result for result in results if not result.reused_as]
-    for result in fresh:
-        for name, seconds in result.reload_seconds.items():
-            totals[name] += seconds
-    slowest = max(totals, key=totals.__getitem__, default="")
-    total_s = sum(result.seconds for result in fresh)
-    if totals[slowest] >= max(MIN_S, MIN_SHARE * total_s):
-        text = (
-            f"tasks spent {totals[slowest]:,.0f} of their {total_s:,.0f} s computing {slowest} "
-            "again, because caches and globals are reset after each task. A function with "
-            "@mapreduce.per_process runs only once in each process."
-        )
-        yield Note(topic="slow", subject=RELOADS, text=text)

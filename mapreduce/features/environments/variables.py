@@ -66,6 +66,11 @@ def resolved(declared: Declared) -> dict[str, str]:
     return {name: value or "" for name, value in values.items()}
 
 
+def is_allowed(name: str) -> bool:
+    """Return whether a job may declare a variable with this name."""
+    return bool(_NAME.fullmatch(name)) and name not in _RESERVED
+
+
 def check(values: Mapping[str, str]) -> None:
     """Raise `JobError` for invalid, reserved or oversized variables, without showing a value."""
     for number, (name, value) in enumerate(values.items(), 1):

@@ -18,7 +18,12 @@ task_values          opens that file in a task process
 setter               sets the variables there
 checksums            computes a checksum that is the same in the program and in tasks
 comparison           compares the checksums with the values in a task process
-edits                refuses files that have changed since the program imported them
+clients              refuses a client whose settings the program has changed
+beside               gives tasks the program's arguments and sources, through `private_files`
+edits                keeps the sources that the program has imported
+repeated_imports     imports those sources in a task process
+file_guard           keeps such an import from changing files
+log_records          passes the tasks' records to the program's handlers
 env_reads            finds the environment variables that a module reads at import
 env_watch            notices, in a task process, the reads that the source does not show
 env_flow             follows the values from those reads through the modules

@@ -1,8 +1,7 @@
-"""Refuses modules that were edited after the program imported them: tasks import the new file.
+"""Keeps the sources that the program has imported, because the files may be edited while it runs.
 
-Python does not keep the source of a module. So the first job that uses a module compares its
-code with its file, and remembers the file for later jobs. A task's process checks the files
-again when it has imported them, because they may be edited while the job runs.
+Python does not keep the source of a module. So the first job compares a module's code with its
+file, and remembers that file for later jobs. Tasks beside the program import the remembered source.
 """
 
 import ast
@@ -10,17 +9,19 @@ import contextlib
 import dis
 import os
 import sys
-from collections.abc import Hashable, Iterable, Iterator, Mapping
+from collections.abc import Collection, Hashable, Iterable, Iterator
 from importlib.machinery import ModuleSpec, SourceFileLoader, SourcelessFileLoader
 from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
 from typing import NamedTuple
 
-from mapreduce.engine.plan.task_errors import FinalError
+from mapreduce.engine.plan.specs import SideFile
 from mapreduce.engine.usercode.shipping.imports import codes_in
+from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.engine.usercode.shipping.source_check import parsed
 from mapreduce.errors import JobError
 from mapreduce.features.own_modules.checksums import attributes_of
+from mapreduce.features.own_modules.repeated_imports import Source
 from mapreduce.features.own_modules.search import function_in
 
 
@@ -31,51 +32,58 @@ class _Seen(NamedTuple):
     """The module's spec. A reload replaces it, which is how reloads are detected."""
     functions: dict[FunctionType, CodeType]
     source: bytes
-    checked: set[bytes]
-    """The contents of the module's file that are known to mean the same as `source`."""
 
 
 _seen: dict[str, _Seen] = {}
+_UNUSABLE = OSError, SyntaxError, ValueError
+"""The errors of an unreadable or invalid file, which tasks will report."""
 
 
-def check(names: Iterable[str]) -> None:
-    """Raise `JobError` if one of the named modules was edited since the program imported it."""
-    for module, spec, file in _source_modules(names):
-        if _is_edited(module, spec, file):
-            raise JobError(
-                f"the module {spec.name} was edited after this program imported it, so tasks would "
-                "run other code than the program has. To run the new code, restart the program or "
-                f"call importlib.reload(sys.modules[{spec.name!r}]) and repeat any `from "
-                f"{spec.name} import ...`; to run the loaded code, give modules_by_value=True, and "
-                "don't list the module in modules="
-            )
+def imported_sources(used: Collection[str], sent: Iterable[SideFile]) -> dict[str, Source | None]:
+    """Return the user's modules that the program has imported, with their sources if known.
 
+    A module is left out if the job has `sent` another file with its name.
 
-def sources_of(names: Iterable[str]) -> dict[str, bytes]:
-    """Return the current content of the named modules' files, by path."""
-    sources = {}
-    for _, _, file in _source_modules(names):
-        with contextlib.suppress(OSError):  # tasks will report an unreadable file
-            sources[str(file)] = file.read_bytes()
+    Raises:
+        JobError: One of the `used` modules was edited before the first job could save its source.
+    """
+    loaded = (name for name, module in sys.modules.copy().items() if type(module) is ModuleType)
+    sources: dict[str, Source | None] = dict.fromkeys(filter(is_own, loaded))
+    paths = {file.name.partition(".")[0]: Path(file.path).resolve() for file in sent}
+    for module, spec, file in _source_modules(list(sources)):
+        path = paths.get(spec.name.partition(".")[0])
+        if path and not file.resolve().is_relative_to(path):
+            sources.pop(spec.name, None)
+            continue
+        try:
+            text = _imported_source(module, spec, file)
+        except _UNUSABLE:
+            continue
+        if text is not None:
+            sources[spec.name] = Source(str(file), text)
+        elif spec.name in used:
+            raise _edited(spec.name)
     return sources
 
 
-def check_imported(names: Iterable[str], sources: Mapping[str, bytes]) -> None:
-    """Raise `FinalError` if a task's process has just imported other code than `sources` has."""
-    for path, source in sources_of(name for name in names if _file_of(name) in sources).items():
-        is_same = True
-        with contextlib.suppress(SyntaxError, ValueError):  # the edit came after the import
-            is_same = _mean_the_same(source, sources.get(path, source))
-        if not is_same:
-            raise FinalError(
-                f"{path} was edited while the job was running, so its tasks would run different "
-                "code: run the program again. To edit it meanwhile, give modules_by_value=True, "
-                "or run the program from a copy of its code"
-            )
+def check(names: Iterable[str]) -> None:
+    """Raise `JobError` if a module that is sent to a cluster was edited since it was imported."""
+    for module, spec, file in _source_modules(names):
+        is_edited = False
+        with contextlib.suppress(*_UNUSABLE):
+            source = _imported_source(module, spec, file)
+            is_edited = source is None or not _mean_the_same(source, file.read_bytes())
+        if is_edited:
+            raise _edited(spec.name)
 
 
-def _file_of(name: str) -> object:
-    return attributes_of(sys.modules.get(name)).get("__file__")
+def _edited(name: str) -> JobError:
+    return JobError(
+        f"the module {name} was edited after this program imported it, so tasks would run other "
+        "code than the program has. To run the new code, restart the program or call "
+        f"importlib.reload(sys.modules[{name!r}]) and repeat any `from {name} import ...`; to run "
+        "the loaded code, give modules_by_value=True, and don't list the module in modules="
+    )
 
 
 def _source_modules(names: Iterable[str]) -> Iterator[tuple[ModuleType, ModuleSpec, Path]]:
@@ -86,24 +94,21 @@ def _source_modules(names: Iterable[str]) -> Iterator[tuple[ModuleType, ModuleSp
             yield module, spec, Path(spec.loader.path)
 
 
-def _is_edited(module: ModuleType, spec: ModuleSpec, file: Path) -> bool:
-    # An unreadable or invalid file is ignored here, because tasks will report it.
-    with contextlib.suppress(OSError, SyntaxError, ValueError):
-        source = file.read_bytes()
-        seen = _seen.get(spec.name)
-        if seen is None or seen.spec is not spec:
-            seen = _snapshot(module, spec, source)
-            # Code from another loader can't be compared, because import hooks may rewrite it.
-            is_plain = type(spec.loader) is SourceFileLoader
-            if is_plain and _is_newer_than_program(file) and _has_other_code(seen, file):
-                return True
-        elif any(function.__code__ is not code for function, code in seen.functions.items()):
-            seen = _snapshot(module, spec, source)  # IPython's autoreload updates them in place
-        elif source not in seen.checked and not _mean_the_same(source, seen.source):
-            return True
-        seen.checked.add(source)
-        _seen[spec.name] = seen
-    return False
+def _imported_source(module: ModuleType, spec: ModuleSpec, file: Path) -> bytes | None:
+    """Return the source of a module, or None if the file was edited before it was first read."""
+    seen = _seen.get(spec.name)
+    if seen is None or seen.spec is not spec:
+        # A task that starts a job of its own has imported its program's source.
+        source = getattr(spec.loader, "imported_source", None) or file.read_bytes()
+        seen = _snapshot(module, spec, source)
+        # Code from another loader can't be compared, because import hooks may rewrite it.
+        is_plain = type(spec.loader) is SourceFileLoader
+        if is_plain and _is_newer_than_program(file) and _has_other_code(seen, file):
+            return None
+    elif any(function.__code__ is not code for function, code in seen.functions.items()):
+        seen = _snapshot(module, spec, file.read_bytes())  # IPython's autoreload has replaced it
+    _seen[spec.name] = seen
+    return seen.source
 
 
 def _mean_the_same(source: bytes, other: bytes) -> bool:
@@ -113,7 +118,7 @@ def _mean_the_same(source: bytes, other: bytes) -> bool:
 
 def _snapshot(module: ModuleType, spec: ModuleSpec, source: bytes) -> _Seen:
     functions = {function: function.__code__ for function in _functions_of(module)}
-    return _Seen(spec, functions, source, checked=set())
+    return _Seen(spec, functions, source)
 
 
 def _functions_of(owner: object, prefix: str = "") -> Iterator[FunctionType]:

@@ -6,12 +6,12 @@ The source alone does not show a read such as `os.getenv(PREFIX + name)`, or one
 import contextlib
 import inspect
 import itertools
-import os
 import sys
 from collections import defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from types import FrameType
-from typing import Any
+
+from mapreduce.features.environments import lookups
 
 Position = tuple[int, int]
 """The line and column at which an expression ends."""
@@ -25,26 +25,11 @@ class EnvWatch:
         """The expressions, outside functions, that have led to a read, by module."""
         self._names = names
 
-    @contextlib.contextmanager
-    def watching(self) -> Iterator[None]:
-        environ = os.environ
-        usual: Any = type(environ)
-        note = self._note
-
-        class Watched(usual):  # type: ignore[misc]
-            def __getitem__(self, name: str) -> Any:
-                note(name)
-                return super().__getitem__(name)
-
-        if self._names:
-            environ.__class__ = Watched
-        try:
-            yield
-        finally:
-            environ.__class__ = usual
+    def watching(self) -> contextlib.AbstractContextManager[None]:
+        return lookups.watching(self._names, self._note)
 
     def _note(self, name: str) -> None:
-        frame: FrameType | None = sys._getframe() if name in self._names else None
+        frame: FrameType | None = sys._getframe()
         while frame and frame.f_code.co_flags & inspect.CO_OPTIMIZED:  # that of a function
             frame = frame.f_back
         if frame:

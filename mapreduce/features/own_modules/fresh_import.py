@@ -17,21 +17,26 @@ import tempfile
 import threading
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 from mapreduce.engine.usercode.shipping import loading
 from mapreduce.engine.usercode.shipping.pickling import own_modules
+from mapreduce.features.own_modules import beside
 from mapreduce.features.own_modules.checksums import attributes_of
 from mapreduce.features.own_modules.search import namespace
 from mapreduce.features.own_modules.trees import Tree, tree_of
 from mapreduce.features.own_modules.value_file import Contents, Variable
+
+T = TypeVar("T")
 
 TIMEOUT_S = 300
 """How long the import may take. It may be waiting for a lock that the program holds."""
 _asking = threading.Lock()
 
 
-def trees(contents: Contents, describe: Callable[..., Any], *arguments: Any) -> dict[Any, Tree]:
+def trees(
+    contents: Contents, describe: Callable[..., dict[Any, T]], *arguments: Any
+) -> dict[Any, T]:
     """Return `describe(*arguments)` after a fresh import, or an empty dict if that fails.
 
     The tasks of a run share the answers through a file.
@@ -71,7 +76,7 @@ def _run(describe: object, arguments: object, env: Mapping[str, str | None]) -> 
     with tempfile.TemporaryFile() as answer:
         subprocess.run(
             [sys.executable, "-P", "-m", __name__],
-            input=pickle.dumps((modules, TIMEOUT_S, describe, arguments)),
+            input=pickle.dumps((modules, beside.entered_path, TIMEOUT_S, describe, arguments)),
             env={name: value for name, value in environ.items() if value is not None},
             stdout=answer,
             stderr=subprocess.DEVNULL,
@@ -82,9 +87,9 @@ def _run(describe: object, arguments: object, env: Mapping[str, str | None]) -> 
 
 
 def _main() -> None:
-    modules, timeout_s, describe, arguments = pickle.load(sys.stdin.buffer)
+    modules, beside_path, timeout_s, describe, arguments = pickle.load(sys.stdin.buffer)
     signal.alarm(timeout_s)  # ends this process even if the task has been killed
-    with os.fdopen(os.dup(1), "wb") as answer:
+    with os.fdopen(os.dup(1), "wb") as answer, beside.entered(beside_path):
         os.dup2(2, 1)  # the modules may print
         for name in modules:
             with contextlib.suppress(Exception):  # its variables are then missing from the answer

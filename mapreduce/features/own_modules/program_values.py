@@ -1,7 +1,12 @@
-"""Writes the module variables that the job's code names to a `value_file`, in the program."""
+"""Writes the program's module variables to a `value_file`.
+
+The variables that the job's code names are written whatever their size. Code may also find a
+variable without its name, as with `getattr`, so the others are written too if they are small.
+"""
 
 import abc
 import argparse
+import contextvars
 import math
 import os
 import pickle
@@ -14,12 +19,13 @@ from typing import Any, BinaryIO
 from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.features.own_modules import (
     cached_results,
+    clients,
     collector,
-    edits,
     holders,
     trees,
     value_file,
 )
+from mapreduce.features.own_modules.cached_results import SMALL_BYTES
 from mapreduce.features.own_modules.checksums import attributes_of, checksum
 from mapreduce.features.own_modules.search import Search, comes_with_use, function_in
 from mapreduce.features.own_modules.trees import ATOMS, MAX_DEPTH, MAX_PARTS
@@ -54,6 +60,7 @@ def write(
     variables: dict[str, list[Slot]] = {prefix: [] for prefix in namespaces}
     variable_trees = {}
     caches = {}
+    client_settings = {}
     for place, (value, total) in found.items():
         name = place.partition(":")[2].rpartition(".")[2]
         prefix = place.removesuffix(name)
@@ -61,6 +68,9 @@ def write(
             continue
         slot = writer.slot(name, place, value, total=total)
         variables[prefix].append(slot)
+        settings = clients.settings_in(value).items()
+        if fixed := {key: text for key, text in settings if writer.needs_setting(key)}:
+            client_settings[prefix, name] = fixed
         if calls[id(value)]:
             caches[prefix, name] = value
         has_data = trees.is_table(value) or trees.is_constant(value)
@@ -70,6 +80,15 @@ def write(
     writer.write_groups()
     places = {id(value): prefix + name for (prefix, name), value in caches.items()}
     results = {key: writer.write_results(place, calls[key]) for key, place in places.items()}
+    unnamed: dict[str, dict[str, Slot | None]] = defaultdict(dict)
+    context_values = {}
+    for prefix, name, value in search.all_variables():
+        if type(value) is contextvars.ContextVar:
+            for current in [value.get()] if value in contextvars.copy_context() else ():
+                if optional := writer.write_optional(name, prefix + name, current, math.inf):
+                    context_values[prefix, name] = optional
+        elif prefix + name not in found and not value_file.is_of_library(name, value):
+            unnamed[prefix][name] = writer.write_optional(name, prefix + name, value, SMALL_BYTES)
     offset = file.tell()
     contents = Contents(
         variables=variables,
@@ -87,7 +106,9 @@ def write(
         filled_once=search.filled_once(),
         env=env,
         pid=os.getpid(),
-        sources=edits.sources_of(search.modules()),
+        unnamed=unnamed,
+        context_values=context_values,
+        clients=client_settings,
     )
     pickle.dump(contents, file)
     file.write(offset.to_bytes(OFFSET_BYTES))
@@ -229,6 +250,29 @@ class _Writer:
         self._indexes, self._shared = indexes, shared
         return results
 
+    def write_optional(self, name: str, place: str, value: Any, max_bytes: float) -> Slot | None:
+        """Write a value that a task may fail to set, or return None if it can't be sent."""
+        try:
+            # A large array or table may copy all its data before the pickler writes any.
+            if hasattr(type(value), "shape") and math.prod(value.shape) > max_bytes:
+                return None
+            value_file.dump(value, Sink(None, max_bytes), {place.partition(":")[0]}, self._shared)
+        except Exception:  # an object's own methods may raise anything
+            return None
+        self._free_bytes = math.inf
+        self._containing, self._groups = {}, {}
+        slot = self.slot(name, place, value)
+        self.write_pickles()
+        return slot
+
+    def needs_setting(self, key: str) -> bool:
+        """Return whether the job's code uses a client, but doesn't change this setting itself."""
+        *clients, setting = key.partition("[")[0].split(".")[1:]
+        is_configured = setting == "bind" and "configure" in self._names
+        return (
+            self._names.issuperset(clients) and not is_configured and setting not in self._changed
+        )
+
     def _add_attributes(
         self, described: Value, owner: Any, place: str, depth: int, names: Iterable[str]
     ) -> None:
@@ -252,7 +296,7 @@ class _Writer:
     def _write_pickle(self, described: Value, value: Any, shared: Mapping[int, int]) -> Any:
         """Append a pickle to the file. Return its memo, or None if the value can't be pickled."""
         start = self._file.tell()
-        sink = Sink(self._file, max(self._free_bytes, cached_results.SMALL_BYTES))
+        sink = Sink(self._file, max(self._free_bytes, SMALL_BYTES))
         try:
             memo = value_file.dump(value, sink, described.modules, shared)
         except Exception:  # an object's own methods may raise anything

@@ -82,26 +82,25 @@ class Caches:
 class _Replacement:
     """The function inside `cached`, which is a task's replacement for the `original` cache."""
 
-    __slots__ = "_caches", "_function", "_is_cleared", "_variable", "cached"
+    __slots__ = "_caches", "_function", "_variable", "cached"
 
     def __init__(self, caches: Caches, variable: Variable, original: Any) -> None:
         self._caches = caches
         self._variable = variable
         self._function = original.__wrapped__
-        self._is_cleared = False
-        """True if the task has cleared the cache, for example to renew an expired token."""
         self.cached: Any = functools.lru_cache(**original.cache_parameters())(self)
         vars(self.cached).update(vars(original), cache_clear=self.cache_clear)
+        self.cached.is_cleared = False  # A task may clear the cache to renew an expired token.
 
     def __call__(self, /, *arguments: Any, **keywords: Any) -> Any:
         own = self._function(*arguments, **keywords)
-        if self._is_cleared:
+        if self.cached.is_cleared:
             return own
         return self._caches.changed(self._variable, cached_results.key_of(arguments, keywords), own)
 
     def cache_clear(self) -> None:
         # The engine calls this between tasks, and the next task needs the program's results again.
-        self._is_cleared = is_own(sys._getframe(1).f_globals.get("__name__", ""))
+        self.cached.is_cleared = is_own(sys._getframe(1).f_globals.get("__name__", ""))
         type(self.cached).cache_clear(self.cached)
 
     def __reduce__(self) -> tuple[Any, ...]:

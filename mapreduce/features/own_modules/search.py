@@ -4,7 +4,9 @@ The place of a variable is written like "package.module:Class.attribute".
 """
 
 import functools
+import itertools
 import sys
+from abc import ABCMeta
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from enum import Enum
@@ -161,7 +163,7 @@ class Search:
             self._owners[f"{kind.__module__}:{kind.__qualname__}."] = kind
         parts = list(vars(kind).values())
         self._methods.update(f for f in map(function_in, parts) if type(f) is FunctionType)
-        for part in (*parts, *kind.__bases__):
+        for part in (*parts, *kind.__bases__, type(kind)):
             self.enter(part)
 
     def variables(self) -> Iterator[tuple[str, Any]]:
@@ -190,6 +192,46 @@ class Search:
     def modules(self) -> tuple[str, ...]:
         """Return the user modules that the code reaches and that tasks import."""
         return tuple(sorted(place[:-1] for place in self._owners if place.endswith(":")))
+
+    def all_variables(self) -> Iterator[tuple[str, str, Any]]:
+        """Yield the prefix, name and value of all data in the reached modules and their classes.
+
+        Here a module is also reached if a reached module has imported it or one of its definitions.
+        """
+        prefixes = [f"{name}:" for name in self.modules()]
+        for prefix in prefixes:  # also visits the prefixes that the loop appends
+            owner = namespace(prefix)
+            for name, value in attributes_of(owner).items():
+                is_unused = name not in self.names and comes_with_use(owner, name, value)
+                if name.startswith("__") or is_unused:
+                    continue
+                if issubclass(type(value), _CODE):
+                    further = self._prefixes(prefix + name, value)
+                    prefixes += (new for new in further if new not in prefixes)
+                elif not hasattr(type(value), "__get__"):
+                    yield prefix, name, value
+
+    def _prefixes(self, place: str, code: Any) -> Iterator[str]:
+        """Yield the prefix of a definition's module, and of a class that is defined at `place`."""
+        kind = type(code)
+        is_module = issubclass(kind, ModuleType)
+        module = attributes_of(code).get("__name__") if is_module else code.__module__
+        if self._has_imported(module):
+            yield f"{module}:"
+        # A library's metaclass manages the attributes of its classes.
+        is_plain = kind in (type, ABCMeta) or (issubclass(kind, type) and is_own(kind.__module__))
+        if is_plain and f"{module}:{code.__qualname__}" == place:
+            yield f"{place}."
+
+    def subclasses(self) -> list[type]:
+        """Return the subclasses of the user's reached classes, if the code can find them."""
+        if "__subclasses__" not in self.names:
+            return []
+        kinds: list[Any] = [
+            value for value in self._entered.values() if issubclass(type(value), type)
+        ]
+        own = (kind for kind in kinds if is_own(kind.__module__))
+        return list(itertools.chain.from_iterable(map(type.__subclasses__, own)))
 
     def namespaces(self) -> dict[str, Any]:
         """Return the modules, classes and functions that were searched, by their prefixes."""

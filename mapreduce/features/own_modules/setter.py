@@ -9,6 +9,7 @@ These variables keep the task's own value:
   with other contents than the program has.
 
 Locks, connections and other values that can't be pickled are compared only by their outline.
+A variable that the job's code does not name never causes an error.
 """
 
 import contextlib
@@ -17,6 +18,7 @@ import mmap
 import os
 import pickle
 from collections.abc import Callable, Mapping
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Any
 
@@ -28,7 +30,7 @@ from mapreduce.features.own_modules import (
     trees,
     value_file,
 )
-from mapreduce.features.own_modules.checksums import checksum
+from mapreduce.features.own_modules.checksums import attributes_of, checksum
 from mapreduce.features.own_modules.env_watch import Position
 from mapreduce.features.own_modules.search import namespace
 from mapreduce.features.own_modules.trees import ATOMS, Steps, Tree
@@ -87,6 +89,35 @@ class Setter:
             self._set_postponed()
         self._merge(from_env)
         self._set_postponed()
+        for prefix, slots in self._contents.unnamed.items():
+            if (owner := namespace(prefix)) is not None:
+                self._set_unnamed(prefix, owner, slots)
+        for (prefix, name), slot in self._contents.context_values.items():
+            variable = attributes_of(namespace(prefix)).get(name)
+            box: dict[str, Any] = {}
+            if type(variable) is ContextVar and self._set_if_possible(box, slot):
+                variable.set(box[name])
+
+    def _set_unnamed(self, prefix: str, owner: Any, slots: Mapping[str, Slot | None]) -> None:
+        own = dict(vars(owner))
+        # If tasks must load something themselves, they must not receive the flag that guards it.
+        empty = {name: slot for name, slot in slots.items() if _is_empty(own.get(name))}
+        outlines = [self._values[slot.value].outline for slot in empty.values() if slot]
+        loads_itself = None in empty.values() and "True" in outlines
+        for name, slot in slots.items():
+            is_kept = loads_itself and name in empty
+            if slot and not is_kept and not env_flow.includes(self._from_env, prefix + name):
+                self._set_if_possible(owner, slot)
+
+    def _set_if_possible(self, owner: Any, slot: Slot) -> bool:
+        """Set a slot for which no job may fail, and return whether that was possible."""
+        try:
+            self._set_in_turn(owner, slot)
+            self._set_postponed()
+        except JobError:
+            self._empty, self._waiting = [], []
+            return False
+        return slot.key in entries_of(owner)
 
     def _delete_variables(self, prefix: str, owner: Any) -> None:
         """Delete the variables that the program has deleted, unless `env` may have created them."""

@@ -1,19 +1,15 @@
 """Describes, in the submitting program, the variables of the modules that tasks import."""
 
-import os
 import sys
-import tempfile
-from collections.abc import Collection, Iterable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, BinaryIO, cast
+from typing import Any
 
-from dynamo.system import lookup
 from mapreduce.engine.plan.specs import Compared
-from mapreduce.engine.processes.inheritance import allocation
 from mapreduce.engine.usercode.shipping.ownership import location_of
 from mapreduce.engine.usercode.shipping.stored_code import secrets_in
-from mapreduce.features.own_modules import env_flow, env_reads, lost_changes
+from mapreduce.features.own_modules import env_flow, env_reads, lost_changes, private_files
 from mapreduce.features.own_modules.checksums import checksum
 from mapreduce.features.own_modules.search import Search
 
@@ -22,6 +18,7 @@ def compared(
     code: Collection[Any],
     by_value: Collection[str],
     *,
+    subclasses: list[type],
     sent: Collection[str],
     env: Mapping[str, str],
     run_ends: ExitStack | None = None,
@@ -31,11 +28,19 @@ def compared(
     The modules in `by_value` are skipped, because tasks don't import them. `sent` names the
     top-level modules that tasks import from a different folder. If tasks share the program's disk,
     pass `run_ends`: the values themselves are then written to a file, which that stack deletes.
+    The classes that tasks may find with `__subclasses__` are added to `subclasses`.
     """
     lost_changes.check(code, by_value)
     search = Search(code, lambda module: module not in by_value)
     if run_ends is not None and search.modules():
-        return _with_values(search, run_ends, sent, env)
+        description = _with_values(search, run_ends, sent, env)
+    else:
+        description = _with_checksums(search, sent, env)
+    subclasses += (kind for kind in search.subclasses() if kind not in subclasses)
+    return description
+
+
+def _with_checksums(search: Search, sent: Collection[str], env: Mapping[str, str]) -> Compared:
     # Mask secrets, because any user can read a checksum and could use it to confirm a guess.
     secrets = secrets_in(env)
     sums = {place: checksum(value, secrets, search.enter) for place, value in search.variables()}
@@ -64,28 +69,12 @@ def _with_values(
 ) -> Compared:
     from mapreduce.features.own_modules import program_values  # many jobs have no such modules
 
-    file, path = run_ends.enter_context(_private_file())
+    file, path = run_ends.enter_context(private_files.opened())
     changed_env = env_reads.changed(env)
-    answers = run_ends.enter_context(_private_file())[1]
+    answers = run_ends.enter_context(private_files.opened())[1]
     modules = program_values.write(file, path, search, changed_env, answers)
     file.flush()
     return Compared(values=path, locations=_locations(modules, sent), modules=search.modules())
-
-
-@contextmanager
-def _private_file() -> Iterator[tuple[BinaryIO, str]]:
-    """Yield a file, and a path by which tasks can open it.
-
-    If tasks can reach it through /proc, it has no name, so that even a killed program leaves none.
-    """
-    descriptors = Path(f"/proc/{os.getpid()}/fd")
-    status = None if allocation() else lookup.status(descriptors)
-    if status and status.st_uid == os.geteuid():
-        with tempfile.TemporaryFile() as unnamed:
-            yield unnamed, f"{descriptors}/{unnamed.fileno()}"
-    else:
-        with tempfile.NamedTemporaryFile(prefix="mapreduce-values-", dir=allocation()) as named:
-            yield cast("BinaryIO", named), named.name
 
 
 def _locations(modules: Iterable[str], sent: Collection[str]) -> dict[str, tuple[str, ...]]:

@@ -2,11 +2,10 @@
 
 import contextlib
 import importlib
-import sys
 from collections.abc import Callable
 from typing import TypeVar
 
-from mapreduce.features.own_modules import edits, value_file
+from mapreduce.features.own_modules import clients, value_file
 from mapreduce.features.own_modules.env_watch import EnvWatch
 from mapreduce.features.own_modules.result_setter import Caches
 from mapreduce.features.own_modules.setter import Setter
@@ -29,18 +28,16 @@ class ProgramValues:
     def load(self, load_code: Callable[[], Loaded]) -> Loaded:
         """Load the job's code, and set the variables of the modules that this has imported.
 
-        Raises `JobError` if the program has changed a value that can't be sent, or if a
-        module's file was edited since the job began.
+        Raises `JobError` if the program has changed a value that can't be sent.
         """
-        imported_before = set(sys.modules)
         with self._env.watching():
             loaded = load_code()
             for name in self._contents.late_modules:
                 with contextlib.suppress(Exception):  # a task that needs it reports the error
                     importlib.import_module(name)
-        edits.check_imported(sys.modules.keys() - imported_before, self._contents.sources)
         setter = Setter(self._content, self._contents, self._env.reads)
         setter.set_all()
+        clients.check(self._contents)
         self._setter = setter
         has_replaced_cache = self._caches.replace_all()
         # The job's pickle may name a function that has now been replaced.
@@ -51,8 +48,3 @@ class ProgramValues:
         self._caches.raise_error()
         if self._setter:
             self._setter.check_tables()
-
-
-def load_in_pool(path: str, load_code: Callable[[], Loaded]) -> Loaded:
-    """Load the code and set the variables in a process that a task's pool has started."""
-    return ProgramValues(path).load(load_code)  # not closed, because cached functions need it

@@ -9,7 +9,6 @@ the run ends. The program can't know which values a fresh import would give, so 
 import collections
 import contextlib
 import functools
-import importlib
 import io
 import math
 import mmap
@@ -18,6 +17,7 @@ import pickle
 import sys
 import zlib
 from collections.abc import Iterable, Mapping
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import FunctionType, ModuleType
@@ -134,8 +134,12 @@ class Contents(NamedTuple):
     env: dict[str, str | None]
     """The program's value, if any, of each variable that the job's `env` changes."""
     pid: int
-    sources: dict[str, bytes]
-    """The files of the modules that the job's code uses, by path: see `edits`."""
+    unnamed: dict[str, dict[str, Slot | None]]
+    """The other variables of each module or class, by its prefix; None if they can't be sent."""
+    context_values: dict[Variable, Slot]
+    """The value of each `ContextVar` that has one."""
+    clients: dict[Variable, dict[str, str]]
+    """The settings of the clients in the variables: see `clients`."""
 
 
 def opened(path: str) -> tuple[mmap.mmap, Contents]:
@@ -198,9 +202,6 @@ def dump(value: Any, sink: Sink, modules: set[str], indexes: Mapping[int, int]) 
     def reduce(part: Any) -> Any:
         if part is not value and id(part) in indexes:
             return shared, (indexes[id(part)],)
-        for name in "random", "numpy.random":  # a copy of a global generator would not be seeded
-            if name in sys.modules and part is _global_generator(name):
-                return _global_generator, (name,)
         if _holds_resource(part):
             raise TypeError(f"{type(part).__name__} objects belong to one process")
         return NotImplemented
@@ -208,16 +209,12 @@ def dump(value: Any, sink: Sink, modules: set[str], indexes: Mapping[int, int]) 
     return pickling.dump_value(value, sink, reduce, modules)
 
 
-def _global_generator(module: str) -> Any:
-    return (sys.modules.get(module) or importlib.import_module(module)).choice.__self__
-
-
 def _holds_resource(value: Any) -> bool:
-    """Return whether an object that may be picklable owns a file or a connection."""
+    """Return whether an object that may be picklable belongs to its process, like a connection."""
     kind = type(value)
     if kind in (io.StringIO, io.BytesIO):
         return False
-    return hasattr(kind, "__del__") or kind.__qualname__ == "memmap"
+    return hasattr(kind, "__del__") or kind.__qualname__ == "memmap" or kind is ContextVar
 
 
 def is_of_library(name: str, value: Any) -> bool:

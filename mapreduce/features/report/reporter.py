@@ -15,7 +15,7 @@ from mapreduce.engine.runs.run import Run
 from mapreduce.engine.runs.subjob import Subjob, SubjobResult
 from mapreduce.engine.scheduling import usage
 from mapreduce.engine.scheduling.status import JobStatus, StageStatus
-from mapreduce.features.diagnostics import isolation_cost, profiles, reloads, stragglers
+from mapreduce.features.diagnostics import isolation_cost, profiles, stragglers
 from mapreduce.features.environments import library_versions
 from mapreduce.features.outcomes import FullResult, HotLine
 from mapreduce.features.report import key_inputs
@@ -42,6 +42,7 @@ class FullSubjobResult(SubjobResult, frozen=True, kw_only=True):
     skipped: tuple[SkippedRecord, ...] = ()
     notes: tuple[Note, ...] = ()
     profile: tuple[HotLine, ...] = ()
+    drawn: tuple[str, ...] = ()
 
 
 class FullReporter(Reporter):
@@ -80,6 +81,7 @@ def summarise(run: Run, seconds: float = 0.0) -> Summary:
         skipped=[entry for share in shares.values() for entry in share.skipped][:SKIPPED_LISTED],
         notes=list(notes.distinct(sorted(all_notes, key=lambda note: note.step))),
         profile=list(profiles.merged(line for share in shares.values() for line in share.profile)),
+        drawn=sorted({key for share in shares.values() for key in share.drawn}),
     )
 
 
@@ -106,6 +108,7 @@ def _share(run: Run, subjob: Subjob) -> FullSubjobResult:
         skipped=tuple(itertools.islice(skipped, SKIPPED_LISTED)),
         notes=_notes(run, subjob, status, results),
         profile=profiles.merged(line for result in results for line in result.profile),
+        drawn=tuple(sorted({key for result in results for key in result.drawn})),
     )
 
 
@@ -144,7 +147,6 @@ def _notes(
     if not all(map(_is_about_output, writers)):
         all_notes = [note for note in all_notes if note.subject != notes.OF_ALL_WRITERS]
     all_notes += isolation_cost.notes(results)
-    all_notes += reloads.notes(results)
     all_notes += library_versions.notes([result for result in results if not result.reused_as])
     if not subjob.sampling and len(results) == len(subjob.layout.splits) + subjob.reducers:
         inputs = run.inputs(subjob.step)

@@ -65,3 +65,4 @@ class Summary(msgspec.Struct, frozen=True, omit_defaults=True):
     skipped: list[SkippedRecord] = []
     notes: list[Note] = []
     profile: list[HotLine] = []
+    drawn: list[str] = []

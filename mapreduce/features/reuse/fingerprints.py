@@ -39,6 +39,7 @@ HARMLESS = {
     *("is_attached", "accepts_inline_output", "map_hints", "reduce_hints", "caller"),
     "call_site",
     "results",  # It only selects input files, and the selected files are fingerprinted.
+    "seeds",  # See `Reads.context`.
     "skip_bad_records",  # See `Reads.max_skipped`.
     *("max_rejects", "earlier_rejects", "earlier_loss"),  # See `Reads.has_rejects`.
 }

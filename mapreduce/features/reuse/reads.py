@@ -26,12 +26,15 @@ from mapreduce.features.reuse import effects
 from mapreduce.features.reuse.code.files import has_py_suffix
 from mapreduce.features.reuse.code.messages import (
     ANY,
+    ARGUMENTS,
     COPIED,
     CURRENT,
     MAX_FILES_READ,
+    SEED,
     SIDE_FILE,
     TOO_MANY,
     Query,
+    seeds_of,
 )
 from mapreduce.features.reuse.fingerprints import digest
 from mapreduce.features.reuse.requests import Resources
@@ -118,6 +121,7 @@ class Checker:
     def __init__(self, using: Resources, code: Sequence[StepPrints]) -> None:
         self._using = using
         self._code = code
+        self._context = _context(using.run)
         self._records: dict[str, Paths] = {}
         self._keys = [[self._load(part) for part in step.all] for step in code]
         self._modules = {path for step in code for part in step.all for path in part.files}
@@ -210,11 +214,10 @@ class Checker:
         `covered`. If the context was copied to another process, every context attribute that the
         code mentions is assumed to be read.
         """
-        run = self._using.run
         context = dict(reads.context)
         if context.pop(COPIED, None) is not None:
             fields = (name for code in self._code[step].all for name in code.may_read)
-            context |= {name: _context(run)[name] for name in fields}
+            context |= {name: self._context[name] for name in fields}
         never = reads.never
         maps = self._code[step].maps.values()
         if context.pop("task", None) and not all(code.sees_task for code in maps):
@@ -273,10 +276,9 @@ class Checker:
             yield "with `max_rejects`, tasks that rejected items are not reused"
         if reads.max_skipped > self._using.run.spec.skip_bad_records:
             yield "more records were skipped than `skip_bad_records` now allows"
-        now = _context(self._using.run)
         for name, value in reads.context.items():
-            if now[name] != value:
-                yield _OF_CONTEXT[name]
+            if self._context.get(name, "") != value:
+                yield _OF_CONTEXT[name.partition(" ")[0]]
         for name in reads.definitions:
             if reads.definition_data.get(name) != self._definition_data.get(name):
                 yield f"a variable or file that {_described(name)} mentions has changed"
@@ -331,9 +333,17 @@ def _described(definition: str) -> str:
 _OF_CONTEXT = {
     "job": "the job's name changed",
     "run": "the code reads `context.run`, which names another run",
+    SEED: "the tasks draw random numbers, and the program has another seed or none: call "
+    "random.seed(...), or seed NumPy's generator, before the action",
+    ARGUMENTS: "the code reads `sys.argv`, and the program has other arguments",
     LIMITS: "records were skipped, and a limit changed",
 }
 
 
 def _context(run: Run) -> dict[str, str]:
-    return {"job": run.spec.name, "run": run.id, LIMITS: limits_of(run.spec)}
+    spec = run.spec
+    context = {"job": spec.name, "run": run.id, ARGUMENTS: spec.code.arguments}
+    context[LIMITS] = limits_of(spec)
+    for step in spec.steps:
+        context |= seeds_of(step, step.seeds)
+    return context

@@ -38,6 +38,8 @@ class Submittable(Protocol):
     def _pickled(self, *inputs: Any, output: str, as_objects: bool) -> tuple[JobSpec, bytes]:
         """Return the job's spec and its pickled code."""
 
+    def _advance_generators(self, inputs: Sequence[Any], drawn: Sequence[str] | None) -> None: ...
+
     def _inference_options(self, store: Store, inputs: Sequence[Any]) -> dict[str, str]: ...
 
     def _compiled_with(self, options: Mapping[str, Any]) -> "Submittable": ...
@@ -147,6 +149,7 @@ class Cluster:
         submission = self._uploaded(job, inputs, output, name, progress, first_bytes)
         with _noting_local_inputs(submission.spec):
             submission.start()
+        job._advance_generators(inputs, None)
         return self._handle(submission.spec.name)
 
     def _uploaded(
@@ -218,6 +221,7 @@ class Cluster:
         )
         with _noting_local_inputs(submission.spec):
             result = attended.run(self._to, submission, progress)
+        job._advance_generators(inputs, result._summary.drawn)
         warn_of_modules(result)
         return result
 

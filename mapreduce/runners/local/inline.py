@@ -38,7 +38,7 @@ from mapreduce.features.environments import variables
 from mapreduce.features.environments.masked_output import masked_output
 from mapreduce.features.environments.masking import masked_error
 from mapreduce.features.outcomes import FullResult
-from mapreduce.features.own_modules import lost_changes
+from mapreduce.features.own_modules import beside, lost_changes
 from mapreduce.features.own_modules.second_import import has_mock, imported_anew
 from mapreduce.features.reuse.code.recording import Recorder
 from mapreduce.runners.driver import Driver
@@ -84,6 +84,7 @@ def run(
             if imports_anew:
                 stack.enter_context(imported_anew())
             stack.enter_context(sidefiles.importable(side_files.modules()))
+            stack.enter_context(beside.entered(spec.code.beside))
             code = stored_code.fetched(spec, code, side_files.find)
             loading: contextlib.AbstractContextManager[Loader] = (
                 loader_for(driver.spec, code, spec.name, work, beside_program=imports_anew)

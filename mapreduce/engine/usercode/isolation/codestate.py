@@ -7,8 +7,7 @@ copied, so objects of the job's classes stay valid in the next task. The state o
 is neither saved nor restored.
 
 If the globals together exceed 64 MiB, no pickle is kept, so a change is undone by reloading the
-whole job file. If a global can't be pickled, changes can't be detected, so the job file is reloaded
-for every task.
+whole job file. If a global can't be pickled, changes inside it are neither detected nor undone.
 """
 
 import contextlib
@@ -18,7 +17,7 @@ import sys
 import threading
 import weakref
 from collections import Counter, deque
-from collections.abc import Callable, Iterator, Mapping, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from types import FunctionType, ModuleType
 from typing import Any, BinaryIO, cast
 
@@ -72,9 +71,16 @@ class CodeState:
     """A restorable snapshot of the variables and objects that a program's tasks can change."""
 
     def __init__(
-        self, program: Program, kept_bytes: float = KEPT_BYTES, whole: "CodeState | None" = None
+        self,
+        program: Program,
+        kept_bytes: float = KEPT_BYTES,
+        whole: "CodeState | None" = None,
+        modules: Iterable[ModuleType] = (),
     ) -> None:
-        """Take the snapshot. If `program` is part of a larger one, `whole` is that one's state."""
+        """Take the snapshot of a program, and of all variables in `modules`.
+
+        If these are part of a larger program, `whole` is that program's state.
+        """
         self._whole = whole
         self._program = {"program": program}
         self._kept_bytes = kept_bytes
@@ -87,6 +93,8 @@ class CodeState:
         """The user's functions with `functools.cache` or `lru_cache`."""
         self.own_functions: list[FunctionType] = []
         """The user's functions that the program can reach."""
+        self.names: set[str] = set()
+        """The names that those functions use."""
         self._shared: dict[int, Any] = {}
         """Objects that are never copied, by id."""
         self._made = per_process.result_ids()
@@ -97,10 +105,12 @@ class CodeState:
         self._sizes: Counter[str] = Counter()
         """The pickled size of the mutable objects in bytes, by variable name."""
         self.uncopied: list[str] = []
-        """The names of objects that can't be copied, and may have been changed."""
+        """The names of objects that can't be copied."""
         self._generators: list[Any] = []
         self._uncopied_generators: list[Any] = []
         self._save(self._program, {"program"})
+        for module in modules:
+            self._save(vars(module), None)
         while self._todo:
             self._follow(self._todo.popleft())
         self._saved = self._unchanged = self._pickled()
@@ -124,7 +134,7 @@ class CodeState:
     def restore(self) -> bool:
         """Undo the changes that tasks have made.
 
-        Return False if changes can't be detected or undone, so the code must be reloaded.
+        Return False if a change can't be undone, so the code must be reloaded.
         """
         for names in self._names.values():
             names.restore()
@@ -133,17 +143,36 @@ class CodeState:
                 attributes.clear()
         for cached in self.caches:
             cached.cache_clear()
-        if self._changeable and self._pickled() != self._unchanged and not self._put_copies():
+        if self._has_changed_pickle() and not self._put_copies():
             self.uncopied = list(self.largest or self._sizes)
-        return not self.uncopied
+            return False
+        return True
+
+    def rebound(self) -> Iterator[tuple[tuple[int, str], Any, Any]]:
+        """Yield the place of each name that tasks have rebound, with its old and new object."""
+        for space, names in self._names.items():
+            yield from (((space, name), old, new) for name, old, new in names.rebound())
+
+    def has_changed_objects(self) -> bool:
+        """Return whether tasks have changed the inside of an object that can be copied."""
+        return any(self._empty_attributes) or self._has_changed_pickle()
+
+    def _has_changed_pickle(self) -> bool:
+        return bool(self._changeable) and self._pickled() != self._unchanged
+
+    def new_modules(self) -> set[str]:
+        """Return the modules that tasks have imported since the last `forget_modules`."""
+        return (
+            sys.modules.keys() - self._modules if len(sys.modules) != len(self._modules) else set()
+        )
 
     def forget_modules(self, kept: Callable[[], Set[str]] = set) -> None:
         """Unload the user modules that a task imported, so the next task imports them afresh.
 
         `kept` returns the modules that must stay loaded.
         """
-        if len(sys.modules) != len(self._modules):
-            if any(map(is_own, sys.modules.keys() - self._modules)):
+        if new := self.new_modules():
+            if any(map(is_own, new)):
                 forget_modules(self._modules | kept())
             self._modules.update(sys.modules)
 
@@ -319,6 +348,7 @@ class CodeState:
 
     def _follow_names(self, module_names: dict[str, Any], names: frozenset[str]) -> None:
         """Save the `names` that a function uses: globals, modules, and names in these modules."""
+        self.names |= names
         spaces = deque([module_names, *_modules(sys.modules, names)])
         done = set[int]()
         while spaces:

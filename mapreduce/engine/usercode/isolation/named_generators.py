@@ -6,14 +6,13 @@ library's code. It runs none of the user's code.
 """
 
 import gc
-import random
 import sys
 from collections.abc import Iterable, Mapping
 from types import FunctionType, ModuleType
 from typing import Any
 
 from mapreduce.engine.usercode.isolation.namespaces import Parts, names_in
-from mapreduce.engine.usercode.isolation.randomness import is_generator
+from mapreduce.engine.usercode.isolation.randomness import is_generator, module_of, object_of
 from mapreduce.engine.usercode.shipping.loading import SentModule
 from mapreduce.engine.usercode.shipping.ownership import is_own
 
@@ -39,7 +38,7 @@ class NamedGenerators:
 
     def objects(self) -> list[Any]:
         """Return the generator objects, whose states are pickled with the function."""
-        return list(filter(is_generator, self._values.values()))
+        return [v for v in self._values.values() if is_generator(v) and not module_of(v)]
 
     def __contains__(self, generator: Any) -> bool:
         if id(generator) in self._values:
@@ -47,8 +46,7 @@ class NamedGenerators:
         if not isinstance(generator, ModuleType):
             return False
         # A function such as `choice`, imported by name, is a method of the module's own generator.
-        method = generator.getstate if generator is random else generator.get_state
-        return id(method.__self__) in self._values
+        return id(object_of(generator)) in self._values
 
     def _enter(self, value: Any) -> Iterable[Any]:
         """Record a value's names and namespaces, and return its parts that have no names."""

@@ -5,6 +5,9 @@ from operator import is_
 from types import CodeType, FunctionType
 from typing import Any
 
+MISSING = object()
+"""Stands for the object of a name that is not bound."""
+
 
 class Names:
     """Names in one namespace, with the objects that they referred to when they were added.
@@ -44,15 +47,24 @@ class Names:
 
     def restore(self) -> None:
         """Rebind each name to its saved object, and remove tracked names that tasks added."""
+        for name, old, _ in list(self.rebound()):
+            if old is MISSING:
+                self._remove(name)
+            else:
+                self._write(name, old)
+
+    def rebound(self) -> Iterator[tuple[str, Any, Any]]:
+        """Yield each name that `restore` would change, with its saved and its current object."""
         current = map(self._space.get, self.names)
         if len(self._space) == len(self._known) and all(map(is_, current, self.objects)):
             return
-        for name in self._space.keys() - self._known:
-            if self._all or name in self._wanted:
-                self._remove(name)
-        for name, value in zip(self.names, self.objects, strict=True):
-            if self._space.get(name, self) is not value:
-                self._write(name, value)
+        saved = dict(zip(self.names, self.objects, strict=True))
+        added = (
+            name for name in self._space.keys() - self._known if self._all or name in self._wanted
+        )
+        for name in (*saved, *added):
+            if (old := saved.get(name, MISSING)) is not (new := self._space.get(name, MISSING)):
+                yield name, old, new
 
     def put(self, place: int, value: Any) -> None:
         """Bind the name at index `place` to `value`, which also becomes its saved object."""

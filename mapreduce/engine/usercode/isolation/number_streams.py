@@ -12,11 +12,12 @@ whether it draws.
   the numbers of the task, or of another function.
 """
 
+import functools
 import pickle
 from collections.abc import Callable, Container, Iterator
 from typing import Any
 
-from mapreduce.engine.usercode.isolation.randomness import Randomness, set_state, state_of
+from mapreduce.engine.usercode.isolation.randomness import Randomness, Seeds, set_state, state_of
 
 PROBED_CALLS = 4
 PROBED_YIELDS = 25
@@ -27,15 +28,21 @@ _END = object()
 class NumberStream:
     """The random numbers of one function, which depend only on the task's seed and on `name`.
 
+    `program_seeds` replaces the numbers that the task's seed takes from the program.
     All streams of a task share `occupied`, the ids of the generators that contain a stream's state.
     `named` contains the generators that the function's code names.
     """
 
     def __init__(
-        self, seeds: Randomness, name: str, occupied: set[int], named: Container[Any]
+        self,
+        seeds: Randomness,
+        name: str,
+        program_seeds: Seeds,
+        occupied: set[int],
+        named: Container[Any],
     ) -> None:
         self._seeds = seeds
-        self._name = name
+        self._renamed = functools.partial(seeds.renamed, name, program_seeds)
         self._occupied = occupied
         self._named = named
         self._calls_left = PROBED_CALLS
@@ -101,7 +108,7 @@ class NumberStream:
         for generator, state in self._with_first_states():
             set_state(generator, state)
         try:
-            with self._seeds.renamed(self._name):  # in case the function imports numpy
+            with self._renamed():  # in case the function imports numpy
                 return function(*arguments)
         finally:
             self._end_probe(outer_states)
@@ -115,7 +122,6 @@ class NumberStream:
             state = state_of(generator)
             unused_state = pickle.dumps(first_state)
             if generator in self._named or pickle.dumps(state) != unused_state:
-                self._seeds.unused_states.add(unused_state)
                 self._used.append((generator, unused_state))
                 self._calls_left = self._yields_left = 0
                 if id(generator) not in self._occupied:
@@ -128,6 +134,6 @@ class NumberStream:
         """Return the task's generators, each with the state at which this stream begins."""
         generators = self._seeds.generators()
         if len(generators) != len(self._first_states):
-            with self._seeds.renamed(self._name):
+            with self._renamed():
                 self._first_states = self._seeds.seeded_states()
         return list(zip(generators, self._first_states, strict=True))

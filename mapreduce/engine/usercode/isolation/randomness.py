@@ -10,14 +10,13 @@ between tasks. For a reduce task, this is the task's number. For a map task, it 
 which the task's input begins, plus the file's name if there are several input files. Lastly it
 includes a summary of the task's input, so that other items draw other numbers (`input_summary`).
 
-A function that a program imports with `from random import ...` or `from numpy.random import ...` is
-pickled with a copy of the program's generator. Calling `random.seed` in a task does not affect that
-copy.
+The job of a running program adds a number from each of that program's generators (`program_seeds`).
 """
 
 import contextlib
 import itertools
 import pickle
+import pkgutil
 import random
 import re
 import sys
@@ -27,18 +26,21 @@ from typing import Any
 
 from mapreduce.engine.plan import plan_version
 from mapreduce.engine.plan.specs import JobSpec, SubjobSpec, Task
-from mapreduce.engine.usercode.import_hook import ImportHook
+from mapreduce.engine.usercode.import_hook import AfterImport
 from mapreduce.engine.usercode.isolation.entropy import Requests
 from mapreduce.engine.usercode.isolation.referents import levels_below
 
-_NUMPY = "numpy.random"
+NUMPY = "numpy.random"
 _ADDRESS = re.compile(" at 0x[0-9a-f]+")
+
+Seeds = dict[str, int]
+"""A number for each of the program's generators: see `program_seeds`."""
 
 _running: list["Randomness"] = []
 """The stack of running tasks."""
 
 
-class Randomness(ImportHook):
+class Randomness(AfterImport):
     """Seeds the global generators of this process, first for the job's code and then for each task.
 
     Numbers that the code draws while it is loaded are the same in every process. If the code sets a
@@ -46,8 +48,9 @@ class Randomness(ImportHook):
     import hook, which seeds it then.
     """
 
+    name = NUMPY
+
     def __init__(self, spec: JobSpec) -> None:
-        super().__init__(_NUMPY, self._seed_new_module)
         self._job = _described(spec)
         self.has_new_rules = plan_version.of(spec.code.pipeline) >= 5
         """False for a stored job whose functions share one seed, and may draw before a `split`."""
@@ -56,14 +59,17 @@ class Randomness(ImportHook):
         self.swapped_out: list[list[tuple[Any, Any]]] = []
         """For each `NumberStream` of the task, its generators with their swapped-out states."""
         self.unused_states: set[bytes] = set()
-        """The pickled states at which streams begin. No number was drawn to reach these states."""
+        """The pickled states that the task's seeds give. No number was drawn to reach them."""
+        self._program_seeds: Seeds = {}
+        self._is_following = False
 
     def loading(self) -> None:
         """Seed the generators before the job's code is loaded."""
         self._task = ""
+        self._program_seeds = {}
         self._drawn: dict[str, int] = {}
         """For each random module, a number drawn after loading, which captures the user's seed."""
-        for module in _imported():
+        for module in modules():
             _seed(module, self._job)
 
     def begin(self, subjob: SubjobSpec, task_spec: Task, of_input: str) -> None:
@@ -72,8 +78,29 @@ class Randomness(ImportHook):
         self._task = f"{step} {task_spec.share_name}{of_input}"
         self.swapped_out = []
         self.unused_states = set()
-        for module in _imported():
-            self._seed_for_task(module)
+        self._program_seeds = subjob.spec.steps[subjob.step].seeds
+        self._is_following = False
+        self._seed_all()
+
+    def follow(self, seeds: Seeds) -> None:
+        """Seed the task with an operation's `seeds` instead of the step's, on the first call."""
+        if seeds and not self._is_following:
+            self._program_seeds = seeds
+            self._seed_all()
+        self._is_following = True
+
+    def drawn(self) -> tuple[str, ...]:
+        """Return the keys in `Seeds` of the generators from which the running task has drawn."""
+        keys = {id(generator): str(number) for generator, number in self._own}
+        keys |= {id(module): module.__name__ for module in modules()}
+        used = (g for g, state in self.all_states() if state not in self.unused_states)
+        return tuple(sorted({keys[id(generator)] for generator in used}))
+
+    def all_states(self) -> list[tuple[Any, bytes]]:
+        """Return each generator with its pickled state, and with those that streams hold."""
+        current = ((generator, state_of(generator)) for generator in self.generators())
+        states = itertools.chain(current, *self.swapped_out)
+        return [(generator, pickle.dumps(state)) for generator, state in states]
 
     @contextlib.contextmanager
     def reseeded(self, generators: Iterable[Any]) -> Iterator[None]:
@@ -86,7 +113,7 @@ class Randomness(ImportHook):
         """
         distinct = {id(generator): generator for generator in generators}
         saved = [(generator, state_of(generator)) for generator in distinct.values()]
-        self._own = [(generator, _peek(generator)) for generator, _ in saved]
+        self._own = [(generator, peek(generator)) for generator, _ in saved]
         self._seed_own()
         _running.append(self)
         try:
@@ -99,67 +126,75 @@ class Randomness(ImportHook):
 
     def generators(self) -> list[Any]:
         """Return the seeded generator objects and modules. Importing numpy appends one."""
-        return [*(generator for generator, _ in self._own), *_imported()]
+        return [*(generator for generator, _ in self._own), *modules()]
 
     def seeded_states(self) -> list[Any]:
         """Return the states that the task's seed gives its `generators`, without changing them."""
         saved = [(generator, state_of(generator)) for generator in self.generators()]
-        self._seed_own()
-        for module in _imported():
-            self._seed_for_task(module)
+        self._seed_all()
         seeded = [state_of(generator) for generator, _ in saved]
         for generator, state in saved:
             set_state(generator, state)
         return seeded
 
     @contextlib.contextmanager
-    def renamed(self, name: str) -> Iterator[None]:
-        """Add `name` to the task's seed during the block, without seeding any generator yet."""
-        task = self._task
-        self._task = f"{task} {name}"
+    def renamed(self, name: str, seeds: Seeds) -> Iterator[None]:
+        """Add `name` and `seeds` to the task's seed during the block, without seeding anything."""
+        task, program_seeds = self._task, self._program_seeds
+        self._task, self._program_seeds = f"{task} {name}", seeds
         try:
             yield
         finally:
-            self._task = task
+            self._task, self._program_seeds = task, program_seeds
+
+    def _seed_all(self) -> None:
+        self._seed_own()
+        for module in modules():
+            self._seed_for_task(module)
 
     def _seed_own(self) -> None:
-        for generator, drawn in self._own:
-            seeded = _seeded_like(generator, f"{self._job} {drawn} {self._task}")
-            set_state(generator, state_of(seeded))
+        for generator, own_number in self._own:
+            number = self._program_seeds.get(str(own_number), own_number)
+            set_state(generator, state_of(_seeded_like(generator, self._seed_text(number))))
+            self.unused_states.add(pickle.dumps(state_of(generator)))
+
+    def _seed_text(self, number: int) -> str:
+        return f"{self._job} {number} {self._task}"
 
     def common_seeds(self) -> str:
         """Describe the state of the global generators that the code seeded or used at import."""
         used = {}
         with kept():
-            for module in _imported():
-                drawn = self._drawn.get(module.__name__) or _draw(module)
+            for module in modules():
+                drawn = self._drawn.get(module.__name__) or draw(module)
                 _seed(module, self._job)
-                if drawn != _draw(module):
+                if drawn != draw(module):
                     used[module.__name__] = drawn
         return str(used)
 
     def _seed_for_task(self, module: ModuleType) -> None:
         name = module.__name__
         if name not in self._drawn:
-            self._drawn[name] = _draw(module)
-        _seed(module, f"{self._job} {self._drawn[name]} {self._task}")
+            self._drawn[name] = draw(module)
+        _seed(module, self._seed_text(self._program_seeds.get(name, self._drawn[name])))
+        self.unused_states.add(pickle.dumps(state_of(module)))
 
     @contextlib.contextmanager
     def apart(self, name: str) -> Iterator[None]:
         """Seed the global generators from `name` during the block, whichever task runs it."""
-        task = self._task
+        task, program_seeds = self._task, self._program_seeds
         drawn = self._drawn.copy()
-        states = {module: state_of(module) for module in _imported()}
-        self._task = _ADDRESS.sub("", name)
+        states = {module: state_of(module) for module in modules()}
+        self._task, self._program_seeds = _ADDRESS.sub("", name), {}
         for module in states:
             self._seed_for_task(module)
         try:
             yield
         finally:
-            self._task = task
+            self._task, self._program_seeds = task, program_seeds
             if not task:  # the code is being loaded, and may still set its seeds
                 self._drawn = drawn
-            for module in _imported():
+            for module in modules():
                 if module in states:
                     set_state(module, states[module])
                 elif task:
@@ -167,7 +202,7 @@ class Randomness(ImportHook):
                 else:
                     _seed(module, self._job)
 
-    def _seed_new_module(self, module: ModuleType) -> None:
+    def imported(self, module: ModuleType) -> None:
         _seed(module, self._job)
         if self._task:
             self._seed_for_task(module)
@@ -187,11 +222,11 @@ def common_seeds(spec: JobSpec) -> list[str]:
 @contextlib.contextmanager
 def kept() -> Iterator[None]:
     """Restore the state of the generators at the end of the `with` block."""
-    states = {module: state_of(module) for module in _imported()}
+    states = {module: state_of(module) for module in modules()}
     try:
         yield
     finally:
-        for module in _imported():
+        for module in modules():
             if module in states:
                 set_state(module, states[module])
             else:
@@ -200,7 +235,7 @@ def kept() -> Iterator[None]:
 
 def states() -> dict[str, bytes]:
     """Return the pickled states of the global generators, for comparison."""
-    return {module.__name__: pickle.dumps(state_of(module)) for module in _imported()}
+    return {module.__name__: pickle.dumps(state_of(module)) for module in modules()}
 
 
 def of_running_task() -> Randomness | None:
@@ -217,34 +252,39 @@ def watch(requests: Requests) -> Callable[[], bool]:
     if (seeds := of_running_task()) is None:
         return lambda: False
 
-    def current_states() -> set[bytes]:
-        swapped_out = (state for stream in seeds.swapped_out for _, state in stream)
-        return set(map(pickle.dumps, (*map(state_of, seeds.generators()), *swapped_out)))
-
-    before = current_states()
-    had_numpy = _NUMPY in sys.modules
+    before = {state for _, state in seeds.all_states()}
     count_before = requests.count
 
     def has_drawn() -> bool:
-        if _NUMPY in sys.modules and not had_numpy:
-            before.add(pickle.dumps(seeds.seeded_states()[-1]))
-        is_changed = bool(current_states() - before - seeds.unused_states)
-        return is_changed or requests.count != count_before
+        states = {state for _, state in seeds.all_states()}
+        return bool(states - before - seeds.unused_states) or requests.count != count_before
 
     return has_drawn
 
 
 def is_generator(value: Any) -> bool:
     """Return whether a value is a seedable random number generator of `random` or numpy."""
-    numpy = sys.modules.get(_NUMPY)
+    numpy = sys.modules.get(NUMPY)
     kinds = (random.Random, numpy.Generator, numpy.RandomState) if numpy else random.Random
     return issubclass(type(value), kinds) and not isinstance(value, random.SystemRandom)
 
 
-def global_generators() -> list[Any]:
-    """Return the generator objects of which the random modules' functions are methods."""
-    methods: list[Any] = [m.getstate if m is random else m.get_state for m in _imported()]
-    return [method.__self__ for method in methods]
+def object_of(module: ModuleType) -> Any:
+    """Return the generator object of which a random module's functions are methods."""
+    return pkgutil.resolve_name(name_of_object(module))
+
+
+def name_of_object(module: ModuleType) -> str:
+    # Tests may patch the functions that draw numbers, but not these.
+    return "random:getstate.__self__" if module is random else f"{NUMPY}:get_state.__self__"
+
+
+def module_of(value: Any) -> ModuleType | None:
+    """Return the random module whose functions are methods of the object `value`, if any."""
+    for module in modules() if is_generator(value) else ():
+        if object_of(module) is value:
+            return module
+    return None
 
 
 def generators_in(value: Any, is_left_out: Callable[[Any], bool]) -> list[Any]:
@@ -283,11 +323,13 @@ def set_state(generator: Any, state: Any) -> None:
         getattr(generator, "bit_generator", generator).__setstate__(state)
 
 
-def _peek(generator: Any) -> int:
+def peek(generator: Any) -> int:
     """Return a generator's next number without advancing the generator."""
+    if isinstance(generator, ModuleType):
+        generator = object_of(generator)
     twin = _seeded_like(generator, "")
     set_state(twin, state_of(generator))
-    return twin.getrandbits(64) if isinstance(twin, random.Random) else _draw(twin)
+    return draw(twin)
 
 
 def _seeded_like(generator: Any, seed: str) -> Any:
@@ -295,15 +337,16 @@ def _seeded_like(generator: Any, seed: str) -> Any:
     numbers = random.Random(seed)
     if isinstance(generator, random.Random):
         return numbers
-    numpy = sys.modules[_NUMPY]
+    numpy = sys.modules[NUMPY]
     if isinstance(generator, numpy.Generator):
         return numpy.Generator(type(generator.bit_generator)(numbers.getrandbits(128)))
     algorithm = getattr(numpy, generator.get_state(legacy=False)["bit_generator"])
     return numpy.RandomState(algorithm(numbers.getrandbits(128)))
 
 
-def _imported() -> list[ModuleType]:
-    return [random, sys.modules[_NUMPY]] if _NUMPY in sys.modules else [random]
+def modules() -> list[ModuleType]:
+    """Return the module `random`, and `numpy.random` if it is loaded."""
+    return [random, sys.modules[NUMPY]] if NUMPY in sys.modules else [random]
 
 
 def _described(spec: JobSpec) -> str:
@@ -333,7 +376,10 @@ def _seed(module: Any, text: str) -> None:
         module.seed([numbers.getrandbits(32) for _ in range(4)])
 
 
-def _draw(module: Any) -> int:
-    if module is random:
+def draw(generator: Any) -> int:
+    """Draw a number of 64 bits from a generator object or module."""
+    if generator is random:
         return random.getrandbits(64)
-    return int.from_bytes(module.bytes(8), "little")
+    if isinstance(generator, random.Random):
+        return random.Random.getrandbits(generator, 64)
+    return int.from_bytes(generator.bytes(8), "little")

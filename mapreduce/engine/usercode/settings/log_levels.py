@@ -1,7 +1,7 @@
 """Restores loggers between tasks, and lets tasks log at the levels of their program.
 
-Handlers and formats stay in the program. Tasks get no handler either, as that would turn their own
-`logging.basicConfig` off: their messages go to stderr by Python's handler of last resort.
+Tasks receive no handler, because that would turn their own `logging.basicConfig` off. Messages that
+don't reach the program's handlers go to stderr, through Python's handler of last resort.
 """
 
 import logging

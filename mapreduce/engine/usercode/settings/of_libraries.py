@@ -97,5 +97,5 @@ def _variable(module: str, name: str, default: object) -> tuple[Callable[..., An
 CSV = _csv_options, _set_csv_options, _CSV_DEFAULTS.copy
 NUMPY = _numpy_errors, _set_numpy_errors, _NUMPY_DEFAULTS.copy
 PANDAS = _pandas_options, _set_pandas_options, _default_pandas_options
-HUGE = _variable("PIL.Image", "MAX_IMAGE_PIXELS", 2**30 // 12)
-TRUNCATED = _variable("PIL.ImageFile", "LOAD_TRUNCATED_IMAGES", False)
+PILLOW_LIMIT = _variable("PIL.Image", "MAX_IMAGE_PIXELS", 2**30 // 12)
+PILLOW_TRUNCATION = _variable("PIL.ImageFile", "LOAD_TRUNCATED_IMAGES", False)

@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable, Collection
 from typing import Any
 
-from mapreduce.engine.usercode.import_hook import ImportHook
+from mapreduce.engine.usercode.import_hook import AfterImport
 from mapreduce.engine.usercode.settings.table import SETTINGS, Parts, Setting
 from mapreduce.engine.usercode.shipping.loading import load_with_new_classes
 
@@ -23,7 +23,12 @@ def of_program(variables: Collection[str], dumps: Callable[[Any], bytes]) -> byt
     """
     pickles: dict[str, Parts] = {}
     for setting in SETTINGS:
-        if setting.name and not any(name in variables for name in setting.variables):
+        is_unused = setting.library and not setting.read()
+        if (
+            setting.name
+            and not is_unused
+            and not any(name in variables for name in setting.variables)
+        ):
             parts = pickles[setting.name] = {}
             for key, part in setting.changes().items():
                 with contextlib.suppress(Exception):  # an object's own methods may raise anything
@@ -74,17 +79,17 @@ def _write(setting: Setting, parts: Parts) -> None:
         setting.write(new)
 
 
-class _LibraryChange(ImportHook):
+class _LibraryChange(AfterImport):
     """Changes a library's setting during a `with` block, once the library is imported."""
 
     def __init__(self, setting: Setting, parts: Parts) -> None:
-        super().__init__(setting.library, lambda module: self._apply())
+        self.name = setting.library
         self.setting = setting
         self.parts = parts
         """The pickles of the program's changes. Loading them may import further modules."""
-        self._apply()
+        self.imported()
 
-    def _apply(self) -> None:
+    def imported(self, module: object = None) -> None:
         self._before = self.setting.read()
         if self._before:
             _write(self.setting, _loaded(self.parts))

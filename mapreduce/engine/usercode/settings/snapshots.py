@@ -29,12 +29,14 @@ class ProcessState:
         self._saved = {setting: copy.copy(setting.read()) for setting in settings}
 
     def restore(self) -> bool:
-        """Undo all changes made since this object was created, and return whether there were any."""
+        """Undo all changes since this object was created, and return whether it undid any."""
         is_changed = False
         for setting, value in self._saved.items():
             if setting.read() != value:
+                read = setting.essence or setting.read
+                before = copy.copy(read())
                 setting.write(value)
-                is_changed = True
+                is_changed |= read() != before  # Some changes stay, such as a new logger's level.
         return is_changed
 
     def changes(self) -> Changes:
@@ -51,17 +53,21 @@ class BetweenTasks:
     """The settings with which each task of a process begins.
 
     A library's import or a `per_process` function may configure a library or filter its warnings.
-    Neither runs again in this process, so later tasks rely on these changes.
+    Neither runs again in this process, so later tasks rely on these changes. A filter that raises
+    is always undone, because it would fail other tasks.
     """
 
     def __init__(self) -> None:
         self._modules = set(sys.modules)
+        self._filters = warning_filters.current().copy()
         self._python = ProcessState(s for s in _OF_PYTHON if s not in _OF_LIBRARIES)
         self._libraries = ProcessState(_OF_LIBRARIES)
 
     def restore(self, *, has_new_results: bool) -> bool:
         """Undo a task's changes, and return whether there were any to undo."""
         if self._has_new_library() or has_new_results:
+            filters = warning_filters.current()
+            warning_filters.replace([f for f in filters if f[0] != "error" or f in self._filters])
             self._libraries = ProcessState(_OF_LIBRARIES)
         return self._python.restore() | self._libraries.restore()
 

@@ -31,6 +31,8 @@ class Setting(NamedTuple):
     """Applies `changes` in a task's process, if they don't simply replace parts of `read()`."""
     effect: Callable[[], str] | None = None
     """Describes what can change a result. For a `library`, its `changes` describe that."""
+    essence: Callable[[], object] | None = None
+    """Replaces `read` in the test for a task's changes, if `read()` also changes by itself."""
     library: str = ""
     """The module that contains the setting. Until that module is imported, `read()` is empty."""
     variables: tuple[str, ...] = ()
@@ -70,7 +72,7 @@ SETTINGS = (
     ENVIRONMENT,
     Setting(of_python.umask, os.umask),
     Setting(of_python.signal_handlers, of_python.set_signal_handlers),
-    Setting(of_python.alarm, of_python.set_alarm),
+    Setting(of_python.alarm, of_python.set_alarm, essence=lambda: None),
     Setting(of_python.variables_of_sys, of_python.set_variables_of_sys),
     Setting(lambda: sys.path, lambda paths: sys.path.__setitem__(slice(None), paths)),
     Setting(lambda: sys.argv, lambda words: sys.argv.__setitem__(slice(None), words)),
@@ -94,10 +96,17 @@ SETTINGS = (
     _in_parts(
         LOCALE, of_python.LOCALES, effect=of_python.described_locales, variables=("LANG", "LC_ALL")
     ),
-    _in_parts("the context of decimal", of_python.DECIMAL, effect=of_python.described_decimal),
+    _in_parts(
+        "the context of decimal",
+        of_python.DECIMAL,
+        effect=of_python.described_decimal,
+        essence=of_python.described_decimal,
+    ),
     _in_parts("the configuration of csv", of_libraries.CSV, library="csv"),
     _in_parts("the error state of NumPy", of_libraries.NUMPY, library="numpy"),
     _in_parts("the configuration of pandas", of_libraries.PANDAS, library="pandas"),
-    _in_parts("Pillow's limit for huge images", of_libraries.HUGE, library="PIL.Image"),
-    _in_parts("Pillow's truncation switch", of_libraries.TRUNCATED, library="PIL.ImageFile"),
+    _in_parts("Pillow's limit for huge images", of_libraries.PILLOW_LIMIT, library="PIL.Image"),
+    _in_parts(
+        "Pillow's truncation switch", of_libraries.PILLOW_TRUNCATION, library="PIL.ImageFile"
+    ),
 )

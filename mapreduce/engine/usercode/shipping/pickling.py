@@ -18,12 +18,14 @@ tasks receive all variables of `settings`.
 
 import builtins
 import contextlib
+import contextvars
 import functools
 import importlib
 import io
 import linecache
 import operator
 import os
+import pkgutil
 import sys
 import threading
 from collections.abc import Callable, Collection, Iterable, Iterator, Set
@@ -36,6 +38,8 @@ import msgspec
 from mapreduce.api import Step
 from mapreduce.engine.plan import options
 from mapreduce.engine.plan.specs import Code, Compared, StepSpec
+from mapreduce.engine.usercode.isolation import randomness
+from mapreduce.engine.usercode.isolation.installed import Installed
 from mapreduce.engine.usercode.settings import sending
 from mapreduce.engine.usercode.shipping import lazy_annotations, lazy_imports, loading, structs
 from mapreduce.engine.usercode.shipping.imports import codes_in, imported_by, location_of_name
@@ -86,9 +90,9 @@ def pickle_program(
     Modules that functions import when they are called are imported now. Such an import may never
     run, so what it would need is left out if that can't be pickled, unless `is_strict`.
 
-    If tasks may import modules of the program, or the code has a cached function, `compare` gets
-    all functions, classes and modules in the pickle and in `needed`, and the names of the modules
-    that tasks don't import.
+    If tasks may import modules of the program, or the code has a cached function or looks for
+    subclasses, `compare` gets all functions, classes and modules in the pickle and in `needed`, and
+    the names of the modules that tasks don't import.
     """
     module = next(filter(None, map(_module_of, _code_in(program))), None)
     filename = getattr(module, "__file__", None) or "<interactive>"
@@ -114,7 +118,9 @@ def pickle_program(
         late |= imported
     compared = Compared()
     has_cache = any(type(value) is functools._lru_cache_wrapper for value in pickler.code)
-    if same_machine or sent_as_files or left_out or has_cache:
+    codes = (code for function in pickler.functions for code in codes_in(function.__code__))
+    finds_subclasses = any("__subclasses__" in code.co_names for code in codes)
+    if same_machine or sent_as_files or left_out or has_cache or finds_subclasses:
         of_items = [vars(sys.modules[m]).get(name) for m, name in needed if m in sys.modules]
         code = [*pickler.code, *(value for value in of_items if isinstance(value, _CODE))]
         compared = compare(code, {m.__name__ for m in own} - left_out | {"__main__"})
@@ -134,7 +140,7 @@ def _by_value(modules: Iterable[ModuleType]) -> Iterator[None]:
 
 
 def _pickled(
-    program: Program, own: Iterable[ModuleType], late: _Names, settings: bytes
+    program: Program, own: Collection[ModuleType], late: _Names, settings: bytes
 ) -> tuple[bytes, "_Pickler"]:
     """Pickle the program, the globals it needs, and its source files, for `loading.load`.
 
@@ -156,8 +162,19 @@ def _pickled(
     for module, _ in names:
         pickler.copy_of(vars(sys.modules[module]))
     # The sources and modules follow the code, as they are collected while it is pickled.
-    pickler.dump((tuple(program), names, pickler.sources, pickler.modules, settings))
+    # Subclasses come first, because `__subclasses__` lists them in the order of their creation.
+    subclasses = tuple(_subclass(kind, own) for kind in program.subclasses)
+    parts = _Call(operator.getitem, (subclasses, (*program[:-1], subclasses)), 1)
+    pickler.dump((parts, names, pickler.sources, pickler.modules, settings))
     return file.getvalue(), code_pickler
+
+
+def _subclass(kind: type, by_value: Collection[ModuleType]) -> object:
+    """Return what to pickle for a subclass, which the import of its module may create again."""
+    if _goes_by_name(kind) or _module_of(kind) in by_value:
+        return kind
+    place = kind.__bases__[0], kind.__module__, kind.__qualname__
+    return _Call(loading.subclass, *place, loading.namesakes(*place).index(kind), _dumps_code(kind))
 
 
 def _refusal(error: Exception, program: Program, late: _Names) -> JobError:
@@ -227,6 +244,11 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return loading.make_code, (name, make, parts)
         if value is os.environ or value is os.environb:  # A copy would leak the user's secrets.
             return getattr, (os, "environ" if value is os.environ else "environb")
+        if module := randomness.module_of(value):  # Tasks would not seed a copy.
+            return pkgutil.resolve_name, (randomness.name_of_object(module),)
+        if type(value) is contextvars.ContextVar and value not in Installed():
+            default = contextvars.Context().run(loading.value_of, value)
+            return loading.make_context_variable, (value.name, default, loading.value_of(value))
         if lazy := self._reduced_lazy(value):
             return lazy
         if type(value) is _SENTINEL and not _goes_by_name(value):
@@ -377,16 +399,8 @@ def can_pickle(value: Any, pickler: type[_Pickler] = _Pickler) -> bool:
     return True
 
 
-def is_copied_with(part: object, value: Any) -> bool:
-    """Return whether the pickle of a value contains a copy of the object `part`."""
-    pickler = _Pickler(io.BytesIO())
-    with contextlib.suppress(Exception):  # the job reports a value that can't be pickled
-        pickler.dump(value)
-    return id(part) in pickler.memo.copy()
-
-
 def _goes_by_name(value: Any) -> bool:
-    """Return whether tasks can import a type alias, sentinel or cached function by its name."""
+    """Return whether tasks can import a class, alias, sentinel or cached function by name."""
     module: Any = _module_of(value)
     by_value = {"__main__", *cloudpickle.list_registry_pickle_by_value()}
     if module is None or module.__name__ in by_value:

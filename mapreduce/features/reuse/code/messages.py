@@ -2,15 +2,20 @@
 
 import os
 import zlib
+from collections.abc import Iterable
 
 import msgspec
 
-from mapreduce.engine.plan.specs import Task
+from mapreduce.engine.plan.specs import StepSpec, Task
 
 MAX_FILES_READ = 5000
 TOO_MANY = f"the code opens more than {MAX_FILES_READ:,} files, which are not compared"
 COPIED = "copied"
 """A key of `Reads.context` that means the task's context was copied to another process."""
+SEED = "seed"
+"""The first word of the keys of `Reads.context` that come from `seeds_of`."""
+ARGUMENTS = "arguments"
+"""A key of `Reads.context` that means the job's code has read the program's `sys.argv`."""
 CURRENT = "current"
 """A value in `Reads.definitions` that stands for the definition's digest in the current run."""
 ANY = "*"
@@ -23,6 +28,12 @@ VARIABLE = "the variable "
 """Followed by the name of an environment variable."""
 DECLARED = " of depends_on"
 """Preceded by a path."""
+
+
+def seeds_of(step: StepSpec, generators: Iterable[str]) -> dict[str, str]:
+    """Return the entries of `Reads.context` for a task that has drawn from these generators."""
+    place = checksum(step.seed_name)
+    return {f"{SEED} {key} {place}": str(step.seeds.get(key, "")) for key in generators}
 
 
 def checksum(variable: str) -> int:

@@ -206,4 +206,6 @@ def _source_of(space: Namespace, file: str) -> bytes:
     if space["__spec__"].loader is None:  # The job file was sent as source, and is not on disk.
         # Two extra lines disable any encoding declaration, since the text is now UTF-8.
         return ("#\n#\n" + "".join(linecache.getlines(file))).encode()
+    if (imported := getattr(space["__spec__"].loader, "imported_source", None)) is not None:
+        return bytes(imported)  # The file may have been edited since the program imported it.
     return Path(file).read_bytes() if file.endswith(".py") else b""

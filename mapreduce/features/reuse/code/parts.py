@@ -16,12 +16,15 @@ import types
 import typing
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextvars import ContextVar
 from pathlib import PurePath
 from typing import Any
 
 import msgspec
 
 from mapreduce.engine.usercode.calling import OwnFactory
+from mapreduce.engine.usercode.isolation.program_seeds import FirstSeeds
+from mapreduce.engine.usercode.shipping.loading import value_of
 from mapreduce.engine.usercode.shipping.ownership import is_own
 
 _CODE_PARTS = (
@@ -86,6 +89,8 @@ _PARTS: Mapping[type, Callable[[Any], object]] = {
     struct.Struct: lambda obj: obj.format,
     memoryview: lambda view: (view.format, view.shape, view.tobytes()),
     threading.local: vars,
+    ContextVar: lambda variable: (variable.name, value_of(variable)),
+    FirstSeeds: lambda seeds: None,  # Tasks that draw record their seeds in `Reads.context`.
     **dict.fromkeys((type(threading.Lock()), type(threading.RLock())), lambda lock: None),
 }
 """Functions that return the parts of objects that can't be pickled, or are pickled by name."""

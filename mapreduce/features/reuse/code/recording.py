@@ -18,7 +18,7 @@ from mapreduce.api import Context
 from mapreduce.data.inputs import naming
 from mapreduce.engine.plan import plan_version
 from mapreduce.engine.plan.specs import JobSpec, SubjobSpec, TaskSpec, slices_of
-from mapreduce.engine.usercode import frames
+from mapreduce.engine.usercode import frames, program_arguments
 from mapreduce.engine.usercode.isolation.per_process import current_scope
 from mapreduce.engine.usercode.isolation.working_folder import current_folder
 from mapreduce.engine.usercode.shipping.ownership import is_own
@@ -26,7 +26,14 @@ from mapreduce.engine.usercode.task_context import RunningContext
 from mapreduce.features.environments.masking import masked_ours
 from mapreduce.features.outcomes import Reads
 from mapreduce.features.reuse.code import files, loaded_libraries, watching
-from mapreduce.features.reuse.code.messages import ANY, COPIED, CURRENT, MAX_FILES_READ, TOO_MANY
+from mapreduce.features.reuse.code.messages import (
+    ANY,
+    ARGUMENTS,
+    COPIED,
+    CURRENT,
+    MAX_FILES_READ,
+    TOO_MANY,
+)
 
 T = TypeVar("T")
 
@@ -34,7 +41,8 @@ MAX_FILES_CARRIED_OVER = 100
 """How many of the first files that tasks read are also attributed to the process's later tasks.
 
 A task may use content that an earlier task cached in memory. Files that are read while the job
-loads, or by `per_process` functions, are attributed to later tasks regardless of this limit.
+loads, by `per_process` functions, or by a task whose `loads` are kept, are attributed to later
+tasks regardless of this limit.
 """
 MAX_FILES_WRITTEN = 100
 
@@ -61,6 +69,9 @@ class Recorder:
         self._files: dict[str, _Read] = {}
         """The files that count for every task from now on."""
         self._files_of_tasks = 0
+        self._files_of_last_task: dict[str, _Read] = {}
+        self._files_of_loads: dict[str, _Read] = {}
+        self._kept_loads = 0
         self._written: dict[str, None] = {}
         self._definitions: set[str] = set()
         self._context: dict[str, str] = {}
@@ -84,12 +95,17 @@ class Recorder:
 
     @contextlib.contextmanager
     def task(
-        self, subjob: SubjobSpec, task_spec: TaskSpec, scratch: Path
+        self, subjob: SubjobSpec, task_spec: TaskSpec, scratch: Path, kept_loads: int = 0
     ) -> Iterator[Callable[[Context], Reads]]:
         """Record an attempt, whose own folder is `scratch`, during the block.
 
         The block receives a function that returns the attempt's reads after the block has ended.
+        `kept_loads` is the number of objects and modules that earlier tasks have left loaded.
         """
+        if kept_loads != self._kept_loads:
+            self._kept_loads = kept_loads
+            files_read = self._files_of_last_task | self._files_of_loads
+            self._files_of_loads = files_read if kept_loads else {}
         folder = current_folder()
 
         @functools.cache
@@ -107,7 +123,8 @@ class Recorder:
     def _share_with_later_tasks(
         self, subjob: SubjobSpec, opened: "_Opened", unpickled: Mapping[tuple[str, str], bool]
     ) -> None:
-        for path, read in opened.existing().items():
+        self._files_of_last_task = opened.existing()
+        for path, read in self._files_of_last_task.items():
             is_wanted = (
                 self._files_of_tasks < MAX_FILES_CARRIED_OVER or path in opened.in_per_process
             )
@@ -140,7 +157,7 @@ class Recorder:
         self, opened: "_Opened", unpickled: Iterable[tuple[str, str]], noticed: dict[str, str]
     ) -> Reads:
         # A task may use the version of a file that its process read first, so that one counts.
-        read = opened.existing() | self._files
+        read = opened.existing() | self._files_of_loads | self._files
         if len(opened.read) > MAX_FILES_READ or len(read) > MAX_FILES_READ:
             return Reads(never=TOO_MANY)
         if unsendable := [path for path in read if not self._is_safe_to_send(path)]:
@@ -178,6 +195,8 @@ class Recorder:
         """Return the context fields that this attempt, or an earlier one, has read."""
         assert isinstance(context, RunningContext)
         self._context |= context.noticed | ({COPIED: ""} if context.is_copied else {})
+        if program_arguments.were_read:
+            self._context[ARGUMENTS] = self._spec.code.arguments
         noticed = dict(self._context)
         if self._context.pop("task", None) and task_spec.attempt.task.kind != "map":
             del noticed["task"]  # A reduce task's fingerprint always includes its number.

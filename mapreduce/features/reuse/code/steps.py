@@ -32,6 +32,7 @@ from mapreduce.features.reuse.code import (
     unclaimed,
 )
 from mapreduce.features.reuse.code.mentions import Mentions
+from mapreduce.features.reuse.code.messages import VARIABLE
 from mapreduce.features.reuse.code.origins import Modules
 from mapreduce.features.reuse.code.reach import Reach
 from mapreduce.features.reuse.code.values import Digests
@@ -235,6 +236,7 @@ class _Job:
                 **sent.module_data(),
                 **self._versions(frozenset(used)),
                 **settings.ingredients(reach, has_executables=bool(executables)),
+                **{VARIABLE + name: "?" for name in texts & {*self._spec.code.program_variables}},
                 **named.variables(texts, scripts.text),
                 **self._missed_in(paths),
                 **self._declared,
@@ -249,7 +251,7 @@ class _Job:
             return CodePrint(never="the code reads mapreduce.job.id, which differs in each run")
         if _JOB_PROPERTY.search(properties):
             ingredients["the job's name"] = self._spec.name
-        if "argv" in reach.names_in_functions:  # Inline tasks see the program's arguments.
+        if "argv" in reach.names_in_functions:  # Some reads of a list can't be observed.
             ingredients["`sys.argv`"] = ascii(sys.argv[1:])
         sees_task = bool(_TASK & reach.words or _TASK_PROPERTY.search(properties))
         # `take` marks the last task's output, so the task number matters there too.

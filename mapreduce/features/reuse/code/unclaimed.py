@@ -7,13 +7,20 @@ may discover it.
 The same applies to a top-level statement that is not a definition, such as a function call.
 """
 
+import time
 from collections.abc import Sequence, Set
+from contextvars import ContextVar
+from datetime import date, datetime
 
 from mapreduce.features.reuse.code.origins import Module, Modules
 from mapreduce.features.reuse.code.reach import Reach
 from mapreduce.features.reuse.code.statements import Running, Statement
 
 _MAKES_JOBS = {"Job", "Dataset", "Step"}
+_DAY_S = 86_400
+_CLOCKS = {"time", "time_ns", "monotonic", "perf_counter", "now", "utcnow", "today", "strftime"}
+_MOMENTS = (int, float, str, date, datetime)
+"""The types of a module's start time, which differs in each run but can have no side effects."""
 
 
 def reach(stages: Sequence[Reach], known: Modules) -> Reach:
@@ -34,8 +41,13 @@ def reach(stages: Sequence[Reach], known: Modules) -> Reach:
 
 
 def _add(common: Reach, module: Module, claimed: Set[str], changing: Set[str]) -> None:
+    timed = (stmt for stmt in module.source.statements if stmt.at_import.calls & _CLOCKS)
+    moments = {name for stmt in timed for name in stmt.defines}
     for name in module.names:
-        if name not in claimed and name not in module.submodules:
+        value = module.space.get(name)
+        is_time = _is_recent(value) or (name in moments and type(value) in _MOMENTS)
+        is_unread = is_time or type(value) is ContextVar
+        if name not in claimed and name not in module.submodules and not is_unread:
             common.add_name(module, name)
     for stmt in module.source.statements:
         is_job = not module.job_names.isdisjoint(stmt.defines)
@@ -43,6 +55,12 @@ def _add(common: Reach, module: Module, claimed: Set[str], changing: Set[str]) -
         is_definition = stmt.defines or stmt.subject in module.job_names
         if not is_definition or is_called or _changes(stmt.at_import, changing):
             common.add_statement(module, stmt)
+
+
+def _is_recent(value: object) -> bool:
+    """Return whether a value is a time within the last day, such as the program's start."""
+    seconds = value.timestamp() if type(value) is datetime and value.year > 2000 else value
+    return type(seconds) is float and 0 <= time.time() - seconds < _DAY_S
 
 
 def _outside_of_tasks(module: Module) -> set[str]:

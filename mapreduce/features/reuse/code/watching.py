@@ -31,7 +31,7 @@ def is_written(path: str, flags: int | None) -> bool:
 
 
 _watches: list[Listener] = []
-_listeners: dict[str, Callable[..., None]] = {}
+_listeners: dict[str, set[Callable[..., None]]] = {}
 _unpickled: list[dict[tuple[str, str], bool]] = []
 _children_started = 0
 
@@ -88,13 +88,14 @@ def listen(event: str, listener: Callable[..., None]) -> None:
     Listeners share this module's hook, because a second hook would slow down all events.
     """
     _add_hook()
-    _listeners[event] = listener
+    _listeners[event] = _listeners.get(event, set()) | {listener}
 
 
 def _hear(event: str, arguments: tuple[Any, ...]) -> None:
     global _children_started
     if event in _listeners:
-        _listeners[event](sys._getframe().f_back, *arguments)
+        for listener in _listeners[event]:
+            listener(sys._getframe().f_back, *arguments)
     if event not in _EVENTS:
         return
     if event == _FIND_CLASS:

@@ -85,6 +85,7 @@ def test_retry_delays_double_up_to_a_limit_and_leave_random_state_alone(
     monkeypatch.setattr(retries, "time", SimpleNamespace(sleep=delays.append))
 
     def draws(count: int) -> list[float]:
+        random.seed(1)
         drawn = numbers().map(lambda n: 1 / n + random.random(), retries=count, on_error="reject")
         return drawn.collect(runner="inline")
 

@@ -12,6 +12,7 @@ import pytest
 from mapreduce import Dataset
 from mapreduce.engine.usercode.isolation.named_generators import NamedGenerators
 from mapreduce.engine.usercode.shipping import loading
+from tests.mapreduce.engine.usercode.isolation.task_runner import with_seed
 
 pytestmark = pytest.mark.slow
 
@@ -263,7 +264,13 @@ EQUAL_SIZES = {
 @pytest.mark.parametrize("name", EQUAL_SIZES)
 def test_files_of_equal_size_draw_other_numbers(name, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    low, again, high = (collected(EQUAL_SIZES[name](rate)) for rate in (0.25, 0.25, 0.75))
+    state = OWN_GENERATOR.bit_generator.state
+
+    def numbers(rate):
+        OWN_GENERATOR.bit_generator.state = state
+        return with_seed(EQUAL_SIZES[name](rate))
+
+    low, again, high = map(numbers, (0.25, 0.25, 0.75))
     assert low == again != high
 
 

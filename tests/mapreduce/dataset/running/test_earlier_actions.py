@@ -255,12 +255,11 @@ def test_program_may_use_the_random_module_from_which_a_module_imports_a_functio
 
 
 @pytest.mark.slow
-def test_second_part_is_refused_if_tasks_receive_a_copy_of_the_used_global_generator():
+def test_function_imported_from_random_keeps_its_numbers_if_the_program_draws_too():
     noisy = rows().map(lambda row: row | {"x": uniform(0, 1)})
-    noisy.collect(processes=1)
+    first = noisy.collect(processes=1)
     random.random()
-    with pytest.raises(JobFailed, match="earlier action"):
-        noisy.filter(bool).collect(processes=1)
+    assert noisy.filter(bool).collect(processes=1) == first
 
 
 @pytest.mark.slow

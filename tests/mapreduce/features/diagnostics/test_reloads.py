@@ -7,7 +7,6 @@ import pytest
 
 from mapreduce import Dataset, per_process
 from mapreduce.features.diagnostics import reloads
-from mapreduce.features.outcomes import FullResult
 from tests.support.waiting import DEADLINE_S
 
 MODEL = None
@@ -18,7 +17,7 @@ def load():
     for _ in range(2):
         reloads.ReloadWatch.sampled.clear()
         assert reloads.ReloadWatch.sampled.wait(DEADLINE_S)
-    return 1
+    return {"weight": 1}
 
 
 @functools.cache
@@ -44,18 +43,8 @@ def shared():
     return cached("model")
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("function", "name"),
-    [
-        (lambda _: cached("model"), "cached()"),
-        (lazy, "MODEL"),
-        (cached, ""),
-        (keep_first, ""),
-        (lambda _: shared(), ""),
-    ],
-)
-def test_only_models_loaded_again_by_each_task_are_reported(function, name, monkeypatch, capsys):
+@pytest.fixture
+def sampled(monkeypatch):
     current_loads = reloads.ReloadWatch.current_loads
 
     def sample(watch):
@@ -67,12 +56,27 @@ def test_only_models_loaded_again_by_each_task_are_reported(function, name, monk
     monkeypatch.setattr(reloads.ReloadWatch, "current_loads", sample)
     for limit in "INTERVAL_S", "MIN_S", "MIN_SHARE":
         monkeypatch.setattr(reloads, limit, 1e-9)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("function", "name"),
+    [
+        (lambda _: cached("model"), "cached()"),
+        (lazy, "MODEL"),
+        (cached, ""),
+        (keep_first, ""),
+        (lambda _: shared(), ""),
+    ],
+)
+def test_only_models_loaded_again_by_each_task_are_reported(function, name, sampled, capsys):
     Dataset.range(2).map(function).collect(runner="inline")
     printed = capsys.readouterr().err
     assert f"computing {name} again" in printed if name else not printed
 
 
-@pytest.mark.parametrize(("reload_s", "task_s", "count"), [(5, 10, 1), (1, 2, 0), (5, 100, 0)])
-def test_cheap_reloads_are_not_reported(reload_s, task_s, count):
-    result = FullResult(seconds=task_s, reload_seconds={"model()": reload_s})
-    assert ["per_process" in note.text for note in reloads.notes([result])] == [True] * count
+@pytest.mark.slow
+def test_cheap_reloads_are_not_reported(sampled, monkeypatch, capsys):
+    monkeypatch.setattr(reloads, "MIN_S", DEADLINE_S)
+    Dataset.range(2).map(lazy).collect(runner="inline")
+    assert not capsys.readouterr().err

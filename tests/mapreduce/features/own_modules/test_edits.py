@@ -1,4 +1,4 @@
-"""A job fails if its tasks would import a module that was edited while the program runs."""
+"""Tasks never run a module that was edited while the program runs."""
 
 import importlib
 import os
@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from mapreduce import Dataset, Job
-from mapreduce.errors import JobError, JobFailed
+from mapreduce.errors import JobError
 from mapreduce.features.own_modules import edits
 
 MODEL = """
@@ -115,9 +115,8 @@ def test_only_edits_after_the_last_reload_are_refused(model, is_refused, change)
 
 
 @pytest.mark.slow
-def test_only_an_action_that_would_run_the_edited_code_is_refused(model):
+def test_edit_before_the_first_action_is_refused_if_tasks_would_import_it(model):
     scores = Dataset.range(2).map(model.score)
-    assert scores.collect() == [10, 12]
     edit()
     assert scores.collect(runner="inline") == scores.collect(modules_by_value=True) == [10, 12]
     with pytest.raises(JobError, match=REFUSAL):
@@ -134,8 +133,9 @@ def test_edit_after_a_task_process_has_imported_the_module_changes_nothing(model
 
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
-@pytest.mark.parametrize("new", ["* 2000", "*  2"])
-def test_job_fails_if_a_new_task_process_imports_other_code(model, new):
+@pytest.mark.parametrize("new", ["* 2000", "* ("])
+@pytest.mark.parametrize("sent", [(), ("edited_model.py",)], ids=["beside", "sent"])
+def test_new_task_process_imports_the_source_from_before_an_edit(model, new, sent):
     def edit_and_crash(number):
         if Path("edited_model.py").read_text() == MODEL:
             edit("* 2", new)
@@ -143,11 +143,8 @@ def test_job_fails_if_a_new_task_process_imports_other_code(model, new):
         return number
 
     scores = Dataset.range(2).map(edit_and_crash).map(model.score)
-    if new == "*  2":
-        assert scores.collect(processes=1) == [10, 12]
-    else:
-        with pytest.raises(JobFailed, match=r"edited_model\.py was edited while the job"):
-            scores.collect(processes=1)
+    for _ in range(2):
+        assert scores.collect(processes=1, modules=sent) == [10, 12]
 
 
 AUTORELOAD = """

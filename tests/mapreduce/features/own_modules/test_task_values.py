@@ -506,13 +506,13 @@ it.skip.insert(0, 1); it.load('{"limit": 5}'); del it.old, url["old"]; url["skip
 def test_run_repeats_the_programs_import_only_once(notebook):
     source = """import os
 HOSTS = [os.environ.get("M_HOST", "dev")]
-with open("imports", "a") as log: print(*HOSTS, file=log)
+open(f"{HOSTS[0]}-{os.getpid()}", "x").close()
 def f(_): return HOSTS[0]"""
     notebook.write(notebook.home / "m.py", source)
     notebook.cell("import m")
     hosts = Dataset.range(4, per_task=1).map(sys.modules["m"].f)
     assert hosts.collect(env=LIVE, processes=2) == ["live"] * 4
-    assert (notebook.home / "imports").read_text().count("dev") == 2
+    assert len(list(notebook.home.glob("dev-*"))) == 2
 
 
 @pytest.mark.slow

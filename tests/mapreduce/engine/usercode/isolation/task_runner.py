@@ -2,11 +2,15 @@
 
 import contextlib
 import functools
+import random
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+import numpy
+
 from dynamo.store import MemoryStore
+from mapreduce import Dataset
 from mapreduce.engine.plan.specs import SubjobSpec, Task
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.engine.usercode.isolation import randomness
@@ -36,3 +40,10 @@ def tasks(source: str, is_running: bool = False, /, **params: str) -> Iterator[R
 
     with randomness.kept(), contextlib.closing(code):
         yield run
+
+
+def with_seed(dataset: Dataset[Any], **options: Any) -> list[Any]:
+    """Collect a dataset, by default inline, after giving the program's generators a fixed seed."""
+    random.seed(0)
+    numpy.random.seed(0)
+    return dataset.collect(**options or {"runner": "inline"})

@@ -10,6 +10,7 @@ import pytest
 from mapreduce import Dataset
 from mapreduce.engine.plan import plan_version
 from mapreduce.runners.local import inline
+from tests.mapreduce.engine.usercode.isolation.task_runner import with_seed
 
 
 def draw(item):
@@ -43,7 +44,7 @@ def in_empty_folder(tmp_path, monkeypatch):
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("name", PIPELINES)
 def test_numbers_depend_on_the_items(name):
-    low, again, high = (PIPELINES[name](r).collect(runner="inline") for r in (0.25, 0.25, 0.75))
+    low, again, high = (with_seed(PIPELINES[name](r)) for r in (0.25, 0.25, 0.75))
     assert low == again
     assert set(numpy.ravel(low)).isdisjoint(numpy.ravel(high))
 
@@ -58,7 +59,7 @@ def test_runners_draw_the_same_numbers(name):
 
 def test_task_keeps_its_numbers_if_only_other_items_change():
     def first_of(items):
-        return Dataset.from_items(items, per_task=1).map(draw).collect(runner="inline")[0]
+        return with_seed(Dataset.from_items(items, per_task=1).map(draw))[0]
 
     assert first_of(["a"]) == first_of(["a", "b"])
 
@@ -77,7 +78,7 @@ def test_other_functions_draw_other_numbers():
         return draw(item)
 
     parsed = Dataset.range(4).map(str)
-    first, second = (parsed.map(f).collect(runner="inline") for f in (draw, draw_again))
+    first, second = (with_seed(parsed.map(f)) for f in (draw, draw_again))
     assert set(numpy.ravel(first)).isdisjoint(numpy.ravel(second))
 
 
@@ -86,6 +87,7 @@ def test_job_of_plan_version_4_keeps_its_seeds_and_may_draw_before_a_split():
         job = rates(rate).map(draw).split([1.0])[0].to_job()
         spec, code = job._pickled(output=f"out-{rate}", as_objects=True)
         old = msgspec.structs.replace(spec.code, pipeline={plan_version.KEY: "4"})
-        return list(inline.run(msgspec.structs.replace(spec, code=old), code))
+        steps = tuple(msgspec.structs.replace(step, seeds={}) for step in spec.steps)
+        return list(inline.run(msgspec.structs.replace(spec, code=old, steps=steps), code))
 
     assert numbers(0.25) == numbers(0.75)

@@ -38,6 +38,10 @@ def mapper(value: str) -> str:
     return f"class MyMapper(Mapper):\n    def map(self, key, value):\n        yield key, {value}\n"
 
 
+CLEANUP = "    def cleanup(self): pass\n"
+"""A further method for `mapper`, which makes each task start with new uncopyable objects."""
+
+
 def values(result) -> list:
     return [value for _, value in result]
 
@@ -94,7 +98,8 @@ def test_per_process_result_survives_reloading_the_code_for_each_task(tmp_path):
     source = (
         f"{UNCOPYABLE}LOAD = uuid.uuid4()\n@per_process\ndef made():\n    return uuid.uuid4()\n"
     )
-    loads, results = zip(*values(run_source(tmp_path, source + mapper("(ROWS and LOAD, made())"))))
+    source += mapper("(ROWS and LOAD, made())") + CLEANUP
+    loads, results = zip(*values(run_source(tmp_path, source)))
     assert (len(set(loads)), len(set(results))) == (4, 1)
 
 
@@ -227,6 +232,8 @@ def test_summary_names_globals_that_are_slow_to_restore_between_tasks(
 ):
     monkeypatch.setattr(isolation_cost, "MIN_S", 1e-9)
     monkeypatch.setattr(isolation_cost, "MIN_SHARE", 0)
-    result = run_source(tmp_path, source + mapper(use), run=local.run if said else inline.run)
+    result = run_source(
+        tmp_path, source + mapper(use) + CLEANUP, run=local.run if said else inline.run
+    )
     notes = [note.text for note in result.notes if "per_process" in note.text]
     assert [said in text for text in notes] == ([True] if said else [])

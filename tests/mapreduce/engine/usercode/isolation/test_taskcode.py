@@ -42,13 +42,16 @@ def test_changed_globals_are_restored_without_reloading_the_code(tmp_path: Path)
 
 
 @pytest.mark.slow
-def test_code_with_an_unpicklable_global_is_reloaded_for_each_task(tmp_path: Path) -> None:
+def test_code_with_an_unpicklable_global_is_reloaded_only_after_a_failure(tmp_path: Path) -> None:
     source = LOADED.format(path=str(tmp_path / "loads")) + (
-        "lines = (number for number in range(10))\ndef task(): return next(lines)\n"
+        "lines = (number for number in range(10))\ndef task(): return 2 / (2 - next(lines))\n"
     )
     with tasks(source) as run:
-        assert [run() for _ in range(3)] == [0, 0, 0]
-    assert (tmp_path / "loads").read_text() == "xxx"
+        assert [run(), run()] == [1, 2]
+        with pytest.raises(ZeroDivisionError):
+            run()
+        assert run() == 1
+    assert (tmp_path / "loads").read_text() == "xx"
 
 
 def test_thread_locals_are_reset_and_locks_cause_no_reload(
@@ -177,8 +180,9 @@ lines = (number for number in range(10))
 def test_failed_code_reload_reports_the_cause_and_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sys.loaded", True, raising=False)
     monkeypatch.delattr("sys.loaded")
-    with tasks(NON_RELOADABLE_SOURCE + "def task(): return next(lines)\n") as run:
-        assert run() == 0
+    with tasks(NON_RELOADABLE_SOURCE + "def task(): return 1 / next(lines)\n") as run:
+        with pytest.raises(ZeroDivisionError):
+            run()
         with pytest.raises(LoadedOnce, match=r"because lines may .* setup.* already been set"):
             run()
 

@@ -35,3 +35,17 @@ def test_change_of_an_import_or_per_process_function_stays(notebook, change, sta
         before, after = run()
         assert before != after
         assert run() == run() == (after, after)
+
+
+def test_filter_that_raises_is_undone_even_after_an_import(notebook):
+    notebook.install("fitting", "")
+    source = """
+import warnings
+def task():
+    import fitting
+    before = len(warnings.filters)
+    warnings.filterwarnings("error", "did not converge")
+    return len(warnings.filters) - before
+"""
+    with tasks(source) as run:
+        assert [run(), run()] == [1, 1]

@@ -14,9 +14,8 @@ MODULE = """
 import os
 from mapreduce import Dataset
 
-with open("imports", "a") as log:
-    log.write("x")
-assert os.path.getsize("imports") < 5  # protects the machine if the detection is broken
+os.makedirs(f"imports/{os.getpid()}", exist_ok=True)
+assert len(os.listdir("imports")) < 5  # protects the machine if the detection is broken
 
 def double(number):
     return 2 * number
@@ -34,9 +33,9 @@ def run_python(folder: Path, top_level: str, program: str) -> subprocess.Complet
 
 def test_job_started_during_import_fails_with_advice_to_add_a_main_guard(tmp_path: Path) -> None:
     done = run_python(tmp_path, "run(double)", "import scores")
-    assert "line 14 of the module scores starts a job" in done.stderr
+    assert "line 13 of the module scores starts a job" in done.stderr
     assert 'if __name__ == "__main__":' in done.stderr
-    assert (tmp_path / "imports").read_text() == "xx"
+    assert len(list(tmp_path.glob("imports/*"))) == 2
 
 
 @pytest.mark.long

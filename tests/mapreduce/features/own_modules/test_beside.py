@@ -1,0 +1,198 @@
+"""Tasks beside their program receive its arguments, sources, variables and log handlers."""
+
+import logging
+import sys
+from pathlib import Path
+
+import pytest
+
+from mapreduce import Dataset
+from mapreduce.errors import JobError, JobFailed
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def module(notebook):
+    """Return a function that writes a module and imports it into the notebook."""
+
+    def module(name, text):
+        notebook.write(notebook.home / f"{name}.py", text)
+        notebook.cell(f"import {name}")
+        return sys.modules[name]
+
+    return module
+
+
+def mapped(function, count=1, **options):
+    items = Dataset.range(count, per_task=1).map(function)
+    return items.collect(processes=1, max_attempts=1, **options)
+
+
+def calls():
+    return len(Path("calls").read_text())
+
+
+def test_arguments_reach_an_import_and_count_for_reuse_once_they_are_read(module, monkeypatch):
+    monkeypatch.setattr(sys, "argv", ["main.py", "--scale", "3"])
+    steps = module("steps", """
+        import argparse
+        parser = argparse.ArgumentParser()
+        parser.add_argument("--scale", type=int, required=True)
+        def scale(_): return parser.parse_args().scale
+        def constant(_):
+            with open("calls", "a") as file: return file.write("x")
+    """)  # fmt: skip
+    for scale in (3, 4):
+        sys.argv[2] = str(scale)
+        assert mapped(steps.scale, reuse=True) == [scale]
+        assert mapped(steps.constant, reuse=True) == [1]
+    assert calls() == 1
+
+
+def test_context_variables_reach_tasks(notebook, module):
+    shop = module("shop", """
+        import contextvars
+        tenant = contextvars.ContextVar("tenant", default="public")
+    """)  # fmt: skip
+    notebook.cell("""
+        import contextvars
+        unit, unset = contextvars.ContextVar("unit"), contextvars.ContextVar("unset")
+        def observe(_): return shop.tenant.get(), unit.get(), unset.get(None)
+        unit.set("kg")
+    """)
+    for tenant in ("north", "south"):
+        shop.tenant.set(tenant)
+        assert mapped(notebook.names["observe"], reuse=True) == [(tenant, "kg", None)]
+
+
+def test_records_reach_the_programs_handlers_once_and_masked(module, caplog, capsys):
+    steps = module("steps", """
+        import decimal, logging, os
+        log = logging.getLogger("shop.steps")
+        log.addHandler(logging.FileHandler("steps.log", mode="w"))
+        log.warning("imported")
+        def work(number):
+            try:
+                raise KeyError(os.environ["TOKEN"])
+            except KeyError:
+                log.exception("item %d", number, extra={"shop": decimal.Decimal(7)})
+    """)  # fmt: skip
+    try:
+        mapped(steps.work, 2, env={"TOKEN": "sesame"})
+        steps.log.warning("done")
+    finally:
+        steps.log.handlers.pop().close()
+    lines = Path("steps.log").read_text().splitlines()
+    of_item = "KeyError: '***'"
+    expected = ["imported", "item 0", of_item, "item 1", of_item, "done"]
+    assert [line for line in lines if not line.startswith((" ", "Traceback"))] == expected
+    of_tasks = caplog.records[1:-1]
+    assert [(r.levelno, r.funcName, r.shop) for r in of_tasks] == [(logging.ERROR, "work", 7)] * 2
+    assert "item" not in capsys.readouterr().err
+
+
+def test_tasks_own_configuration_of_logging_works_too(notebook, caplog):
+    notebook.cell("""
+        import logging
+        def work(_):
+            logging.warning("first")
+            logging.basicConfig(filename="task.log", format="own %(message)s")
+            logging.warning("odd")
+    """)
+    mapped(notebook.names["work"])
+    assert (Path("task.log").read_text(), caplog.messages) == ("own odd\n", ["first", "odd"])
+
+
+def test_tasks_run_the_imported_source_until_a_reload(notebook, module):
+    module("rates", "RATE = 2")
+    steps = module("steps", "from rates import RATE\ndef rate(_): return RATE * 10")
+    assert mapped(steps.rate, reuse=True) == [20]
+    notebook.write(Path("steps.py"), "def rate(_): return 'edited'")
+    Path("rates.py").unlink()
+    assert mapped(steps.rate) == mapped(steps.rate, reuse=True) == [20]
+    notebook.cell("import importlib; importlib.reload(steps)")
+    assert mapped(steps.rate, reuse=True) == ["edited"]
+
+
+def test_import_that_deletes_results_fails_the_job_even_in_a_function(module):
+    module("config", "import glob, os\nfor path in glob.glob('*.svg'): os.remove(path)")
+    steps = module("steps", """
+        def draw(_):
+            try:
+                import config
+            except Exception:
+                pass
+    """)  # fmt: skip
+    Path("title.svg").touch()
+    with pytest.raises(JobFailed, match=r"line 2 of .*config.py would delete .*title.svg"):
+        mapped(steps.draw)
+    assert Path("title.svg").exists()
+
+
+def test_variables_that_no_code_names_reach_tasks_if_they_can(module):
+    settings = module("settings", """
+        import threading, time
+        STARTED = time.time()
+        LIMIT_0 = LIMIT_1 = 50
+        lock = connection = None
+        class Shop:
+            fee_0 = 1
+    """)  # fmt: skip
+    steps = module("steps", """
+        import settings
+        def limits(n):
+            return getattr(settings, f"LIMIT_{n}"), getattr(settings.Shop, f"fee_{n * 0}")
+    """)  # fmt: skip
+    settings.lock = settings.threading.Lock()
+    settings.Shop.fee_0 = 2
+    settings.LIMIT_1 = 0
+    for settings.LIMIT_0 in (3, 4):
+        assert mapped(steps.limits, 2, reuse=True) == [(settings.LIMIT_0, 2), (0, 2)]
+
+
+def test_reuse_survives_a_start_time_that_nothing_reads(notebook, module):
+    steps = module("steps", """
+        import time
+        STARTED, LOADED = None, time.perf_counter()
+        def work(_):
+            with open("calls", "a") as file: return file.write("x")
+    """)  # fmt: skip
+    for _ in range(2):
+        steps.STARTED = steps.time.time()
+        mapped(steps.work, reuse=True)
+        notebook.cell("import importlib; importlib.reload(steps)")
+    assert calls() == 1
+
+
+@pytest.mark.parametrize("by_value", [False, True])
+def test_tasks_find_the_programs_subclasses_in_their_order(notebook, module, by_value):
+    base = module("base", """
+        class Parser: ...
+        def make():
+            class Made(Parser): ...
+            return Made
+        AT_IMPORT = make()
+        def below(kind): return [[sub.__name__, *below(sub)] for sub in kind.__subclasses__()]
+        def tree(_): return below(Parser)
+    """)  # fmt: skip
+    module("parsers", "import base\nclass Words(base.Parser): ...")
+    notebook.cell("class Amounts(base.Parser): ...\nclass Cents(Amounts): ...\nlate = base.make()")
+    expected = [["Made"], ["Words"], ["Amounts", ["Cents"]], ["Made"]]
+    assert mapped(base.tree, modules_by_value=by_value) == [base.tree(0)] == [expected]
+
+
+def test_changed_client_is_refused_unless_the_import_or_env_explains_it(module, monkeypatch):
+    monkeypatch.setenv("TENANT", "north")
+    api = module("api", """
+        import os, urllib3
+        client = urllib3.PoolManager(headers={"Id": str(os.urandom(8)), "Of": os.getenv("TENANT")})
+        def tenant(_): return client.headers["Of"]
+    """)  # fmt: skip
+    assert mapped(api.tenant, env={"TENANT": "south"}) == ["south"]
+    api.client.headers["Token"] = "sesame"
+    with pytest.raises((JobError, JobFailed), match=r"changed api.client.headers\['Token'\]") as e:
+        mapped(api.tenant)
+    assert "sesame" not in str(e.value)
+    steps = module("steps", "import api\ndef name(_): return api.os.name")
+    assert mapped(steps.name) == ["posix"]
