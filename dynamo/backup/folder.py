@@ -27,7 +27,6 @@ _OWN_NAMES = (
 _OURS = re.compile(rf"({'|'.join(_OWN_NAMES)})(\.[0-9a-f]{{8}}\{PARTIAL})?")
 """Matches the names of the files that backups create. Other files are never read or deleted."""
 
-_CANNOT_SYNC = (errno.EACCES, errno.EPERM, errno.EINVAL, errno.ENOTSUP)
 """The errors for a parent folder that is not readable, and for a share that syncs no folders."""
 
 Result = TypeVar("Result")
@@ -184,12 +183,8 @@ class Folder:
     def sync(self, *folders: str) -> None:
         """Sync these local folders to disk, so that their entries survive a power failure."""
         for folder in folders if self.is_local else ():
-            with self._explained("synced"):
-                try:
-                    atomic.sync_folder(Path(self._path(folder)))
-                except OSError as error:
-                    if error.errno not in _CANNOT_SYNC:
-                        raise
+            with self._explained("synced"), suppress(PermissionError):
+                atomic.sync_if_supported(Path(self._path(folder)))
 
     def written_at(self, name: str) -> float:
         """Return the Unix time of a local file's last write, or 0 if the file is missing."""

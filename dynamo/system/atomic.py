@@ -6,6 +6,7 @@ If a file must survive a power failure, sync it in the `with` block, and then ca
 # The helpers use strings as paths, because pathlib would take longer than writing a small file.
 # ruff: noqa: PTH105, PTH108, PTH116, PTH120, PTH123
 
+import errno
 import io
 import os
 import stat
@@ -46,6 +47,15 @@ def sync_folder(folder: Path) -> None:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
+
+
+def sync_if_supported(path: Path) -> None:
+    """Sync a file or folder, unless its file system can't, like some shares and FUSE mounts."""
+    try:
+        sync_folder(path)
+    except OSError as error:
+        if error.errno not in (errno.EINVAL, errno.ENOTSUP):
+            raise
 
 
 @contextmanager

@@ -1,7 +1,6 @@
 """Output to a local folder."""
 
 import contextlib
-import errno
 import filecmp
 import itertools
 import os
@@ -16,7 +15,7 @@ from typing import BinaryIO
 
 import mapreduce.data.outputs.claims as claims
 import mapreduce.data.outputs.folder_lock as folder_lock
-from dynamo.system import lookup
+from dynamo.system import atomic, lookup
 from dynamo.system.threads import ThreadPool
 from mapreduce.data.locations import TEMPORARY
 from mapreduce.data.outputs.file_list import folders_around, is_reserved
@@ -221,14 +220,5 @@ def sync_all(paths: Iterable[Path]) -> None:
 
 
 def _sync(path: Path) -> None:
-    try:
-        descriptor = os.open(path, os.O_RDONLY)
-    except FileNotFoundError:
-        return
-    try:
-        os.fsync(descriptor)
-    except OSError as error:
-        if error.errno not in (errno.EINVAL, errno.ENOTSUP):  # some file systems can't sync
-            raise
-    finally:
-        os.close(descriptor)
+    with contextlib.suppress(FileNotFoundError):
+        atomic.sync_if_supported(path)

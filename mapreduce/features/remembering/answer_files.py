@@ -3,10 +3,14 @@
     name     HH/HHH...    the 64 hexadecimal digits of SHA-256(call), divided after the second
     call     the `_encoded` tuple of the function's qualified name and a dict of its arguments
     value    TAG ":" LENGTH ":" BODY, where LENGTH is the size of BODY in decimal
-    content  "remembered 1\\n" CHECK "\\n" PICKLE
+    content  "remembered 2\\n" CHECK "\\n" PICKLE
     CHECK    the 64 hexadecimal digits of SHA-256(name PICKLE)
     PICKLE   the result as a pickle of plain data. A NumPy value is the persistent id
-             (is_scalar, the bytes of a .npy file)
+             (is_scalar, the bytes of a .npy file), and a `ZoneInfo` is the persistent id of its key
+
+Format 1 had no `ZoneInfo` in results, and sorted the items of every dict in a call. Format 2 sorts
+only the keyword arguments. Any other dict with several items keeps its order, and has a tag such as
+"ordered dict". So a call without such a dict has the same name in both formats.
 
 A pickle can't serve as the call, because equal values can have different pickles.
 """
@@ -24,14 +28,20 @@ from fractions import Fraction
 from pathlib import PurePath
 from typing import Any
 from uuid import UUID
-from zoneinfo import ZoneInfo
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from mapreduce.data.formats import plain_pickles
 from mapreduce.engine.plan.task_errors import FinalError, TaskError
 
 _MAGIC = b"remembered "
-_VERSION = b"1"
+_VERSIONS = b"1", b"2"
 
+
+class Keywords(dict[str, Any]):
+    """Arguments by the names of their parameters, whose order a function is assumed to ignore."""
+
+
+_DICTS = dict, defaultdict, Counter
 _SCALARS: dict[type, Callable[[Any], str]] = {
     type(None): str,
     bool: str,
@@ -58,7 +68,7 @@ _ORDERED: dict[type, Callable[[Any], Iterable[Any]]] = {
 """The types whose body is a sequence of encoded parts."""
 _UNORDERED: dict[type, Callable[[Any], Iterable[Any]]] = {
     **dict.fromkeys((set, frozenset), iter),
-    **dict.fromkeys((dict, defaultdict, Counter), dict.items),
+    **dict.fromkeys((*_DICTS, Keywords), dict.items),
 }
 """The types whose encoded parts are sorted."""
 
@@ -67,10 +77,10 @@ class _Refused(Exception):
     """An argument can't identify a call. The message describes the argument and the remedy."""
 
 
-def name_for(function: str, arguments: dict[str, Any], scratch: str) -> str:
+def name_for(function: str, arguments: dict[str, Any], scratch: str, version: int = 2) -> str:
     """Return the file name for a call. `scratch` is the task's temporary folder, or ""."""
     try:
-        digest = hashlib.sha256(_encoded((function, arguments), scratch)).hexdigest()
+        call = _encoded((function, Keywords(arguments)), scratch, version)
     except _Refused as refusal:
         raise FinalError(f"the remembered function {function} received {refusal}") from None
     except RecursionError:
@@ -78,12 +88,13 @@ def name_for(function: str, arguments: dict[str, Any], scratch: str) -> str:
             f"an argument of the remembered function {function} contains itself, or is nested too "
             "deeply: pass only the parts that the function needs"
         ) from None
+    digest = hashlib.sha256(call).hexdigest()
     return f"{digest[:2]}/{digest[2:]}"
 
 
-def _encoded(value: Any, scratch: str) -> bytes:
+def _encoded(value: Any, scratch: str, version: int) -> bytes:
     kind = type(value)
-    tag = kind.__name__
+    tag = "dict" if kind is Keywords else kind.__name__
     if scratch and (kind is str or isinstance(value, PurePath)):
         _refuse_temporary(value, scratch)
     if kind in _SCALARS:
@@ -91,15 +102,18 @@ def _encoded(value: Any, scratch: str) -> bytes:
     elif kind in (bytes, bytearray):
         body = bytes(value)
     elif kind in _ORDERED:
-        body = b"".join([_encoded(part, scratch) for part in _ORDERED[kind](value)])
+        body = b"".join([_encoded(part, scratch, version) for part in _ORDERED[kind](value)])
     elif kind in _UNORDERED:
-        body = b"".join(sorted([_encoded(part, scratch) for part in _UNORDERED[kind](value)]))
+        parts = [_encoded(part, scratch, version) for part in _UNORDERED[kind](value)]
+        is_ordered = version > 1 and kind in _DICTS and len(parts) > 1
+        tag = f"ordered {tag}" if is_ordered else tag
+        body = b"".join(parts if is_ordered else sorted(parts))
     elif isinstance(value, PurePath):
         tag = "path"
         body = str(value).encode(errors="surrogatepass")
     elif _is_numpy(value):
         tag = "ndarray" if tag == "ndarray" else "numpy"
-        body = _encoded((value.dtype.descr, value.shape, value.tobytes()), "")
+        body = _encoded((value.dtype.descr, value.shape, value.tobytes()), "", version)
     else:
         raise _Refused(
             f"a {kind.__module__}.{kind.__qualname__}, which is not plain data: pass strings, "
@@ -131,7 +145,7 @@ def encode(function: str, name: str, result: Any) -> bytes:
     file = io.BytesIO()
     try:
         _Pickler(file, protocol=5).dump(result)
-        plain_pickles.loads(pickled := file.getvalue(), _load_numpy)
+        plain_pickles.loads(pickled := file.getvalue(), _load_persistent)
     except MemoryError:
         raise
     except Exception as error:  # an object's own methods may raise anything
@@ -140,7 +154,7 @@ def encode(function: str, name: str, result: Any) -> bytes:
             f"not plain data ({error}): convert it to strings, numbers, lists and dicts, as with "
             "model_dump() or dataclasses.asdict"
         ) from None
-    return b"\n".join([_MAGIC + _VERSION, _check(name, pickled), pickled])
+    return b"\n".join([_MAGIC + _VERSIONS[-1], _check(name, pickled), pickled])
 
 
 def decode(path: str, name: str, content: bytes) -> Any:
@@ -148,17 +162,19 @@ def decode(path: str, name: str, content: bytes) -> Any:
     header, _, rest = content.partition(b"\n")
     check, _, pickled = rest.partition(b"\n")
     version = header.removeprefix(_MAGIC)
-    if version.isdigit() and version != _VERSION:
+    if version.isdigit() and version not in _VERSIONS:
         raise TaskError(f"the answer {path!r} has a newer format: upgrade dynamo-mapreduce")
     damaged = f"the answer {path!r} is damaged: delete this file, and the call is made again"
-    if header != _MAGIC + _VERSION or check != _check(name, pickled):
+    if header != _MAGIC + version or version not in _VERSIONS or check != _check(name, pickled):
         raise TaskError(damaged)
     try:
-        return plain_pickles.loads(pickled, _load_numpy)
+        return plain_pickles.loads(pickled, _load_persistent)
     except MemoryError:
         raise
     except ImportError as error:
         raise TaskError(f"the answer {path!r} needs NumPy: pip install numpy") from error
+    except ZoneInfoNotFoundError as error:
+        raise TaskError(f"the answer {path!r} needs a time zone: pip install tzdata") from error
     except Exception as error:  # a pickle from another program may raise anything
         raise TaskError(damaged) from error
 
@@ -168,8 +184,10 @@ def _check(name: str, pickled: bytes) -> bytes:
 
 
 class _Pickler(pickle.Pickler):
-    def persistent_id(self, value: Any) -> tuple[bool, bytes] | None:
-        """Store NumPy values as .npy files, because their pickles call NumPy's private code."""
+    def persistent_id(self, value: Any) -> tuple[bool, bytes] | str | None:
+        """Store zones and NumPy values separately, because their pickles call private code."""
+        if type(value) is ZoneInfo:
+            return value.key
         if not _is_numpy(value):
             return None
         numpy = sys.modules["numpy"]
@@ -177,7 +195,9 @@ class _Pickler(pickle.Pickler):
         return type(value) is not numpy.ndarray, file.getvalue()
 
 
-def _load_numpy(stored: tuple[bool, bytes]) -> Any:
+def _load_persistent(stored: tuple[bool, bytes] | str) -> Any:
+    if isinstance(stored, str):
+        return ZoneInfo(stored)
     from numpy.lib.format import read_array  # NumPy is optional
 
     is_scalar, content = stored

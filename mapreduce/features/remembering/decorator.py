@@ -16,6 +16,7 @@ from mapreduce.engine.plan.task_errors import TaskError
 from mapreduce.engine.usercode import awaiting
 from mapreduce.errors import JobError, place_of
 from mapreduce.features.remembering import answer_files, places
+from mapreduce.features.remembering.answer_files import Keywords
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -143,14 +144,23 @@ class _Call:
         self._place = place
         self._site = places.current_site()
         arguments = _bound(function, args, kwargs)
-        self._name = answer_files.name_for(place.function, arguments, self._site.scratch)
-        self._path = f"{place.folder}/{self._name}"
+        self._name, self._name_in_format_1 = (
+            answer_files.name_for(place.function, arguments, self._site.scratch, version)
+            for version in (2, 1)
+        )
+
+    @property
+    def _path(self) -> str:
+        return f"{self._place.folder}/{self._name}"
 
     def look_up(self) -> bytes | None:
         """Return the content of the answer's file, or None if the function must be called."""
         with self._storage_errors("can't be looked up"):
             self._folder = self._site.open(self._place)
             content = self._folder.read(self._name)
+            if content is None and self._name_in_format_1 != self._name:
+                content = self._folder.read(self._name_in_format_1)
+                self._name = self._name if content is None else self._name_in_format_1
         if content is None:
             with self._storage_errors("could not be saved, so the function was not called"):
                 self._folder.prepare(self._name)
@@ -193,4 +203,8 @@ def _bound(function: FunctionType, args: tuple[Any, ...], kwargs: dict[str, Any]
     except TypeError as error:
         raise TypeError(f"{function.__qualname__}() {error}") from None
     bound.apply_defaults()
-    return dict(bound.arguments)
+    kinds = {name: parameter.kind for name, parameter in bound.signature.parameters.items()}
+    return {
+        name: Keywords(value) if kinds[name] is inspect.Parameter.VAR_KEYWORD else value
+        for name, value in bound.arguments.items()
+    }

@@ -50,7 +50,7 @@ class LocalFolder:
             file.write(content)
             file.flush()
             os.fsync(file.fileno())
-        atomic.sync_folder(path.parent)
+        atomic.sync_if_supported(path.parent)
 
 
 def make_durably(folder: Path) -> None:
@@ -58,7 +58,7 @@ def make_durably(folder: Path) -> None:
     if not lookup.is_dir(folder):
         make_durably(folder.parent)
         folder.mkdir(exist_ok=True)
-        atomic.sync_folder(folder.parent)
+        atomic.sync_if_supported(folder.parent)
 
 
 _checked_folders: WeakKeyDictionary[Store, set[str]] = WeakKeyDictionary()

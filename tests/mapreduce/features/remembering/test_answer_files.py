@@ -58,6 +58,22 @@ def test_name_follows_the_documented_format():
     assert name_for("ask", {"n": 7}, "").replace("/", "") == hashlib.sha256(call).hexdigest()
 
 
+def test_dict_has_a_name_for_each_order_and_one_of_format_1_for_all():
+    orders = [{"options": {"a": 1, "b": 2}}, {"options": {"b": 2, "a": 1}}]
+    names = [name_for("ask", call, "", version) for version in (2, 1) for call in orders]
+    assert [name[:11] for name in names] == [
+        "d2/711c8f66",
+        "af/3683c301",
+        "f1/c6600202",
+        "f1/c6600202",
+    ]
+
+
+def test_time_with_a_zone_is_a_result():
+    noon = dt.datetime(2024, 7, 1, 12, tzinfo=ZoneInfo("Europe/Oslo"))
+    assert repr(decode("", "name", encode("ask", "name", [noon]))) == repr([noon])
+
+
 def test_names_never_change():
     assert name("Is it good?") == (
         "a2/d085d90e88eda13d668e6b883472574b811564a9f2c180b33242aae6ce8a50"
@@ -82,8 +98,8 @@ def test_different_arguments_have_different_names():
     assert len(set(map(name, values))) == len(values)
 
 
-def test_order_identity_and_memory_layout_do_not_count():
-    assert name({"a": 1, 2: {8, 0}}) == name({2: {0, 8}, "a": 1})
+def test_order_of_sets_identity_and_memory_layout_do_not_count():
+    assert name({2: {8, 0}}) == name({2: {0, 8}})
     assert name([[0]] * 2) == name([[0], [0]])
     assert name(Path("a/b")) == name(PurePosixPath("a//b"))
     matrix = numpy.arange(6).reshape(2, 3)
@@ -123,7 +139,7 @@ def test_truncated_changed_or_misplaced_file_is_damaged():
         with pytest.raises(JobError, match="'/a/name' is damaged: delete this file"):
             decode("/a/name", "name", wrong)
     with pytest.raises(JobError, match="has a newer format"):
-        decode("/a/name", "name", content.replace(b"remembered 1", b"remembered 2"))
+        decode("/a/name", "name", content.replace(b"remembered 2", b"remembered 3"))
 
 
 def test_loading_runs_no_code():

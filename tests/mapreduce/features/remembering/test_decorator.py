@@ -15,6 +15,7 @@ import pytest
 from mapreduce import Dataset, Items, Job, context, remembered
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.features.remembering import folders
+from mapreduce.features.remembering.answer_files import encode, name_for
 from tests.mapreduce.features.remembering.service import Service
 from tests.support.waiting import DEADLINE_S
 
@@ -324,3 +325,40 @@ def test_own_module_keeps_the_programs_folder_and_reuse_ignores_answers(place, t
     Path("project", place, "ask.answers/00/new").touch()
     assert run() == "None None\n"  # all tasks were reused
     assert sorted(Path("bill").read_text()) == ["a", "b"]
+
+
+ASKED = []
+
+
+def first_option(options, **settings):
+    ASKED.append(options)
+    return next(iter(options))
+
+
+def test_order_of_a_dict_is_part_of_a_call_but_that_of_keywords_is_not():
+    ask = remembered("answers")(first_option)
+    ASKED.clear()
+    assert [ask({"Rome": 1, "Oslo": 2}, a=1, b=2), ask({"Oslo": 2, "Rome": 1}, a=1, b=2)] == [
+        "Rome",
+        "Oslo",
+    ]
+    assert (ask(b=2, a=1, options={"Rome": 1, "Oslo": 2}), len(ASKED)) == ("Rome", 2)
+
+
+def test_answer_of_format_1_serves_every_order():
+    arguments = {"options": {"Rome": 1, "Oslo": 2}, "settings": {}}
+    name = name_for("first_option", arguments, "", version=1)
+    path = Path("answers/first_option.answers", name)
+    path.parent.mkdir(parents=True)
+    path.write_bytes(encode("", name, "paid").replace(b"remembered 2", b"remembered 1"))
+    ask = remembered("answers")(first_option)
+    assert ask({"Rome": 1, "Oslo": 2}) == ask({"Oslo": 2, "Rome": 1}) == "paid"
+
+
+def test_share_that_cannot_sync_folders_keeps_answers(monkeypatch):
+    def refuse(folder):
+        raise OSError(errno.EINVAL, "Invalid argument")
+
+    monkeypatch.setattr(folders.atomic, "sync_folder", refuse)
+    assert remembered("answers")(first_option)({"Rome": 1}) == "Rome"
+    assert len(answer_files()) == 1
