@@ -40,14 +40,6 @@ def is_async(mapper: Any) -> bool:
     return awaiting.is_async(method)
 
 
-def turns_out_async(mapper: Any) -> bool:
-    """Return whether a mapper is async, calling a factory function to examine its result."""
-    made = mapper.func if isinstance(mapper, functools.partial) else mapper
-    if callable(made) and not isinstance(made, type) and not functions.required_parameters(mapper):
-        return is_async(mapper())
-    return is_async(mapper)
-
-
 def concurrency_of(mappers: Sequence[Any], requested: int) -> int:
     """Return a step's concurrency, which defaults to `CONCURRENCY` if a mapper is async.
 

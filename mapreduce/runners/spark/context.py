@@ -235,8 +235,8 @@ def _stop(context: "SparkContext") -> None:
 
 def _defaults(spec: JobSpec, *, is_local: bool) -> dict[str, str]:
     """Return the settings that apply unless the user or Spark's configuration overrides them."""
-    # Spark runs a backup attempt only on another host.
-    has_backups = all(map(spec.has_backups, spec.steps)) and not is_local
+    # Spark can't stop backups once tasks turn out to make paid calls, and needs another host.
+    has_backups = spec.backups is True and not is_local
     defaults = {
         "spark.task.maxFailures": str(spec.max_attempts),
         "spark.speculation": str(has_backups).lower(),

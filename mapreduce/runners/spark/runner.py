@@ -5,7 +5,6 @@ Spark schedules and retries tasks, starts backups, and shuffles (see `scheduler`
 (`mapreduce.engine.runs.lifecycle`) are shared with the other runners.
 """
 
-import contextlib
 import gc
 import hashlib
 import itertools
@@ -13,7 +12,7 @@ import shutil
 import tempfile
 import time
 import uuid
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -31,10 +30,9 @@ from mapreduce.data.outputs import is_remote
 from mapreduce.data.outputs.parts import tag_for
 from mapreduce.data.outputs.tree import temporary_folder
 from mapreduce.engine.plan import store_keys
-from mapreduce.engine.plan.options import CONCURRENCY
 from mapreduce.engine.plan.specs import JobSpec, SideFile, SubjobSpec, Task
 from mapreduce.engine.scheduling.events import AttemptId, AttemptWon, TaskId, Tick
-from mapreduce.errors import JobError, JobFailed
+from mapreduce.errors import JobError
 from mapreduce.features.outcomes import FullResult
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.result import OutputKind, Progress, RunResult
@@ -80,34 +78,10 @@ def run(
         SparkDriver(spec, code, Path(folder), output_kind, progress) as driver,
         driver.keep_work_on_error(),
         spark_context.taking_turns(),
-        _opened(driver, master, settings or {}) as spark,
+        spark_context.opened(driver.spec, master, settings or {}) as spark,
     ):
         driver.run_on(spark)
     return driver.result()
-
-
-@contextlib.contextmanager
-def _opened(
-    driver: "SparkDriver", master: str | None, settings: Mapping[str, str]
-) -> "Iterator[SparkContext]":
-    """Yield a `SparkContext` for the job, without speculation if a mapper turns out to be async.
-
-    A factory function may return an async mapper, whose calls backups must not repeat. Our
-    own scheduler learns that from the first task and then stops starting backups. A running
-    `SparkContext` can't turn speculation off, so the mappers are checked first.
-    """
-    spec = driver.spec
-    with spark_context.opened(spec, master, settings) as spark:
-        may_repeat_calls = spec.backups is None and spark_context.speculates(spark.getConf())
-        if not (may_repeat_calls and driver.has_async_mapper(spark)):
-            yield spark
-            return
-    # Reopen as for a job known to be async: speculation is then off by default, and an error
-    # is raised if the user has turned it on.
-    steps = tuple(msgspec.structs.replace(step, concurrency=CONCURRENCY) for step in spec.steps)
-    as_async = msgspec.structs.replace(spec, steps=steps)
-    with spark_context.opened(as_async, master, settings) as spark:
-        yield spark
 
 
 class SparkDriver(Driver):
@@ -139,22 +113,6 @@ class SparkDriver(Driver):
             unique_id=self._id,
         )
         self.run.can_skip_tasks = False
-
-    def has_async_mapper(self, spark: "SparkContext") -> bool:
-        """Return whether any of the job's mappers is async.
-
-        The check runs on an executor, because this machine may lack the job's requirements.
-        """
-        name = f"{self._id}.mappers"
-        subjob = SubjobSpec(name=name, run=self._id, spec=self._sent(spark), code=self._code)
-        ask = partial(spark_tasks.has_async_mapper, Common(subjob, {}, str(Path.cwd())))
-        task_spec = Task(attempt=AttemptId(TaskId(name, "map", 0), 1))
-        answers = in_own_processes(spark.parallelize([task_spec], 1).map(ask), self.spec)
-        stages = self._new_stages(spark, "mappers", 1)
-        try:
-            return any(SparkJob(spark, self.spec.name, stages, answers.collect).results())
-        except Exception as error:
-            raise JobFailed(self.spec.name, "failed", explained(error)) from None
 
     def run_on(self, spark: "SparkContext") -> None:
         """Run the job to its end. Afterwards no attempt is running."""

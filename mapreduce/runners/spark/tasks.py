@@ -24,7 +24,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
-from dynamo.store import MemoryStore
 from dynamo.system import lookup
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.reject_limit import TooManyRejects, rejects_in
@@ -34,7 +33,6 @@ from mapreduce.engine.processes.worker_limits import WorkerLimits
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.engine.scheduling.usage import in_words
 from mapreduce.engine.shuffle.pieces import Piece, checksum_of
-from mapreduce.engine.usercode import async_mappers
 from mapreduce.engine.usercode.isolation.working_folder import working_in
 from mapreduce.executor import handlers
 from mapreduce.executor.child import collect_seldom, describe
@@ -259,24 +257,6 @@ class _Attempt:
             return {}
         key = store_keys.split_points(self._common.subjob.run, self._common.subjob.step)
         return {key: self._pieces.get(key).value or b""}
-
-
-def has_async_mapper(common: Common, task_spec: Task) -> bool:
-    """Return whether any of the job's mappers is async.
-
-    Mapper factories are called, but no record is mapped. Errors of the job's code are
-    ignored here, because its tasks will report them.
-    """
-    subjob = _with_local_files(common.subjob)
-    with (
-        contextlib.suppress(Exception, SystemExit),
-        working_in(common.folder),
-        masked_output(subjob.spec.env),
-        _code_loader().load(subjob, MemoryStore()).code.task(subjob, task_spec) as program,
-    ):
-        later = tuple(step.mapper for step in program.steps[1:])
-        return any(map(async_mappers.turns_out_async, program.mappers + later))
-    return False
 
 
 # Kept in a worker's process, which runs many tasks ------------------------------------------------

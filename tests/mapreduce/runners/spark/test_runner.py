@@ -229,7 +229,7 @@ def test_spark_job_survives_a_killed_executor_a_killed_process_and_a_hung_task(
     run_command(
         tmp_path, COMMAND, "run", "faulty.py", "given", "-o", "out", "--reducers", "2",
         "--task-per-file", "--named-output", "lines=text", "--set", "marks=marks",
-        "--runner", "spark", "--master", url, *settings,
+        "--runner", "spark", "--master", url, "--conf=spark.speculation=true", *settings,
     )  # fmt: skip
     words = Counter(word for line in lines for word in line.split())
     written = {path.name: path.read_text() for path in (tmp_path / "out").iterdir()}
@@ -320,9 +320,8 @@ def test_spark_cluster_runs_an_async_mapper_factory_without_speculation(
     settings = [f"--conf=spark.eventLog.{name}={value}" for name, value in history.items()]
     words = f"run job.py range:1 -o out --reducers 0 --runner spark --master {url}"
     run_command(tmp_path, COMMAND, *words.split(), "--conf=spark.cores.max=1", *settings)
-    asking, mapping = (path.read_text() for path in sorted(tmp_path.glob("events/app-*")))
-    assert '"spark.speculation":"true"' in asking
-    assert '"spark.speculation":"false"' in mapping
+    [events] = tmp_path.glob("events/app-*")
+    assert '"spark.speculation":"false"' in events.read_text()
     assert (tmp_path / "out/part-00000").read_text() == "0\t0\n"
 
 
