@@ -33,7 +33,7 @@ from mapreduce.dataset.base.arguments import (
 )
 from mapreduce.dataset.base.fields import function_of, names_in
 from mapreduce.dataset.base.operations import Operation, label_of
-from mapreduce.dataset.base.retries import ErrorPolicy, OnError, error_policy
+from mapreduce.dataset.base.retries import ErrorPolicy, OnError, RetryOn, error_policy
 from mapreduce.dataset.computable import Computable, On, T_co, merge_options
 from mapreduce.dataset.options import ActionOptions, AsyncNeeds, ResourceNeeds
 from mapreduce.dataset.plan import layout, row_joins, sources
@@ -347,6 +347,7 @@ class Dataset(Computable[T_co]):
         *,
         per_task: int | None = ...,
         retries: int = ...,
+        retry_on: RetryOn | None = ...,
         on_error: OnError = ...,
         cpus: int | None = ...,
         memory: int | str | None = ...,
@@ -361,6 +362,7 @@ class Dataset(Computable[T_co]):
         *,
         per_task: int | None = ...,
         retries: int = ...,
+        retry_on: RetryOn | None = ...,
         on_error: OnError = ...,
         cpus: int | None = ...,
         memory: int | str | None = ...,
@@ -374,6 +376,7 @@ class Dataset(Computable[T_co]):
         *,
         per_task: int | None = None,
         retries: int = 0,
+        retry_on: RetryOn | None = None,
         on_error: OnError = "fail",
         cpus: int | None = None,
         memory: int | str | None = None,
@@ -386,6 +389,7 @@ class Dataset(Computable[T_co]):
             function: Takes an item and returns the new item. It may be `async def`.
             per_task: Maximum number of items per task, to spread a slow function over all cores.
             retries: How many times to repeat a call that raises an exception.
+            retry_on: The exception classes to retry, or a function of the exception. Default: all.
             on_error: After the last try, "fail" fails the task and "reject" drops the item.
             cpus: CPU cores to reserve for each task.
             memory: Memory to reserve for each task, in bytes or as a string such as "4GiB".
@@ -399,7 +403,7 @@ class Dataset(Computable[T_co]):
             [1, 3]
         """
         resources = {"cpus": cpus, "memory": memory, "gpus": gpus, **needs}
-        policy = error_policy(retries, on_error)
+        policy = error_policy(retries, on_error, retry_on)
         return self._call(functions.Map, function, policy, per_task, resources)
 
     def flat_map(
@@ -408,6 +412,7 @@ class Dataset(Computable[T_co]):
         *,
         per_task: int | None = None,
         retries: int = 0,
+        retry_on: RetryOn | None = None,
         on_error: OnError = "fail",
         cpus: int | None = None,
         memory: int | str | None = None,
@@ -420,6 +425,7 @@ class Dataset(Computable[T_co]):
             function: Takes an item, and returns or yields the new items. It may be `async def`.
             per_task: Maximum number of items per task, to spread a slow function over all cores.
             retries: How many times to repeat a call that raises an exception.
+            retry_on: The exception classes to retry, or a function of the exception. Default: all.
             on_error: After the last try, "fail" fails the task and "reject" drops the item.
             cpus: CPU cores to reserve for each task.
             memory: Memory to reserve for each task, in bytes or as a string such as "4GiB".
@@ -431,7 +437,7 @@ class Dataset(Computable[T_co]):
             ['to', 'be', 'or', 'not']
         """
         resources = {"cpus": cpus, "memory": memory, "gpus": gpus, **needs}
-        policy = error_policy(retries, on_error)
+        policy = error_policy(retries, on_error, retry_on)
         return self._call(functions.FlatMap, function, policy, per_task, resources)
 
     def filter(
@@ -441,6 +447,7 @@ class Dataset(Computable[T_co]):
         values: Mapping[str, Any] | None = None,
         per_task: int | None = None,
         retries: int = 0,
+        retry_on: RetryOn | None = None,
         on_error: OnError = "fail",
         cpus: int | None = None,
         memory: int | str | None = None,
@@ -459,6 +466,7 @@ class Dataset(Computable[T_co]):
             values: The values of the `$name` parameters in an SQL condition.
             per_task: Maximum number of items per task, to spread a slow function over all cores.
             retries: How many times to repeat a call that raises an exception.
+            retry_on: The exception classes to retry, or a function of the exception. Default: all.
             on_error: After the last try, "fail" fails the task and "reject" drops the item.
             cpus: CPU cores to reserve for each task.
             memory: Memory to reserve for each task, in bytes or as a string such as "4GiB".
@@ -473,7 +481,7 @@ class Dataset(Computable[T_co]):
             [{'price': 8}]
         """
         resources = {"cpus": cpus, "memory": memory, "gpus": gpus, **needs}
-        policy = error_policy(retries, on_error)
+        policy = error_policy(retries, on_error, retry_on)
         if policy and (isinstance(function, str) or conditions.is_expression(function)):
             raise JobError(
                 "retries and on_error work only with a function, not with a condition: remove "
@@ -496,6 +504,7 @@ class Dataset(Computable[T_co]):
         *,
         per_task: int | None = ...,
         retries: int = ...,
+        retry_on: RetryOn | None = ...,
         on_error: OnError = ...,
         cpus: int | None = ...,
         memory: int | str | None = ...,
@@ -510,6 +519,7 @@ class Dataset(Computable[T_co]):
         *,
         per_task: int | None = ...,
         retries: int = ...,
+        retry_on: RetryOn | None = ...,
         on_error: OnError = ...,
         cpus: int | None = ...,
         memory: int | str | None = ...,
@@ -523,6 +533,7 @@ class Dataset(Computable[T_co]):
         *,
         per_task: int | None = None,
         retries: int = 0,
+        retry_on: RetryOn | None = None,
         on_error: OnError = "fail",
         cpus: int | None = None,
         memory: int | str | None = None,
@@ -535,6 +546,7 @@ class Dataset(Computable[T_co]):
             function: Takes a value and returns the new value. It may be `async def`.
             per_task: Maximum number of items per task, to spread a slow function over all cores.
             retries: How many times to repeat a call that raises an exception.
+            retry_on: The exception classes to retry, or a function of the exception. Default: all.
             on_error: After the last try, "fail" fails the task and "reject" drops the item.
             cpus: CPU cores to reserve for each task.
             memory: Memory to reserve for each task, in bytes or as a string such as "4GiB".
@@ -546,7 +558,7 @@ class Dataset(Computable[T_co]):
             [('ann', 7), ('bo', 5)]
         """
         resources = {"cpus": cpus, "memory": memory, "gpus": gpus, **needs}
-        policy = error_policy(retries, on_error)
+        policy = error_policy(retries, on_error, retry_on)
         return self._call(functions.MapValues, function, policy, per_task, resources)
 
     @overload
@@ -558,6 +570,7 @@ class Dataset(Computable[T_co]):
         format: Literal["list"] = ...,
         per_task: int | None = ...,
         retries: int = ...,
+        retry_on: RetryOn | None = ...,
         on_error: OnError = ...,
         cpus: int | None = ...,
         memory: int | str | None = ...,
@@ -574,6 +587,7 @@ class Dataset(Computable[T_co]):
         format: batch_formats.TableFormat,
         per_task: int | None = ...,
         retries: int = ...,
+        retry_on: RetryOn | None = ...,
         on_error: OnError = ...,
         cpus: int | None = ...,
         memory: int | str | None = ...,
@@ -589,6 +603,7 @@ class Dataset(Computable[T_co]):
         format: str = "list",
         per_task: int | None = None,
         retries: int = 0,
+        retry_on: RetryOn | None = None,
         on_error: OnError = "fail",
         cpus: int | None = None,
         memory: int | str | None = None,
@@ -607,6 +622,7 @@ class Dataset(Computable[T_co]):
                 DataFrame) or "numpy" (a dict of arrays).
             per_task: Maximum number of items per task. Must be at least `size` if you pass both.
             retries: How many times to repeat a failed batch as a whole.
+            retry_on: The exception classes to retry, or a function of the exception. Default: all.
             on_error: After the last try, "fail" fails the task. "reject" halves the batch until
                 it has found the bad items: see docs/reference/dataset-methods.md#failed-calls.
             cpus: CPU cores to reserve for each task.
@@ -621,7 +637,7 @@ class Dataset(Computable[T_co]):
         """
         function = instances.function_of(function)
         resources = {"cpus": cpus, "memory": memory, "gpus": gpus, **needs}
-        policy = error_policy(retries, on_error)
+        policy = error_policy(retries, on_error, retry_on)
         if size is not None:
             size = as_count("size", size, 1)
             if 0 < checked_per_task(per_task) < size:

@@ -14,7 +14,10 @@ from mapreduce.data.formats.separators import delimiter_name
 from mapreduce.engine.plan.options import suggestion
 from mapreduce.errors import JobError
 
-_OF_OPERATION = ("per_task", "retries", "on_error", "cpus", "memory", "gpus", "concurrency")
+_OF_OPERATION = (
+    *("per_task", "retries", "retry_on", "on_error"),
+    *("cpus", "memory", "gpus", "concurrency"),
+)
 _OF_READ = ("format", "types", "infer_types", "nulls", "on_error", "columns", "partitions")
 
 

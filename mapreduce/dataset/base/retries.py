@@ -28,13 +28,15 @@ from mapreduce.dataset.base.arguments import check_choice
 from mapreduce.dataset.base.batch_formats import row_tables
 from mapreduce.dataset.base.operations import Function, Items, Operation, fail, items_in
 from mapreduce.dataset.base.rejects import Outcome, Rejection, without_rejections
-from mapreduce.engine.plan.task_errors import TaskError, contains, with_wrapped
+from mapreduce.engine.plan.task_errors import TaskError, contains, mark_final, with_wrapped
 from mapreduce.engine.usercode import awaiting, frames
 from mapreduce.engine.usercode.current import RETRIES_COUNTER, RepeatableCall
+from mapreduce.errors import JobError
 from mapreduce.values.snapshots import snapshot
 from mapreduce.values.spare_copies import spare_copy
 
 OnError = Literal["fail", "reject"]
+RetryOn = type[Exception] | tuple[type[Exception], ...] | Callable[[Exception], object]
 Unit = Literal["item", "batch", "table"]
 """What one call receives: an item, a list of items, or an Arrow table."""
 
@@ -52,14 +54,35 @@ class ErrorPolicy:
     rejects: bool
     occurrence: int = 1
     """Distinguishes the operations of a job that have the same label."""
+    retry_on: RetryOn | None = None
+
+    def may_retry(self, error: Exception) -> bool:
+        if isinstance(self.retry_on, type | tuple):
+            return isinstance(error, self.retry_on)
+        return self.retry_on is None or bool(self.retry_on(error))
 
 
-def error_policy(retries: int, on_error: OnError) -> ErrorPolicy | None:
+def error_policy(retries: int, on_error: OnError, retry_on: RetryOn | None) -> ErrorPolicy | None:
     """Check the user's arguments, and return their policy, or None for the defaults."""
     retries = as_count("retries", retries, 0)
     check_choice("on_error", on_error, get_args(OnError))
     rejects = on_error == "reject"
-    return ErrorPolicy(retries, rejects) if retries or rejects else None
+    if retry_on is not None:
+        _check_retry_on(retry_on, retries)
+    return ErrorPolicy(retries, rejects, retry_on=retry_on) if retries or rejects else None
+
+
+def _check_retry_on(retry_on: object, retries: int) -> None:
+    kinds = retry_on if isinstance(retry_on, tuple) else (retry_on,)
+    is_function = callable(retry_on) and not isinstance(retry_on, type)
+    are_errors = all(isinstance(kind, type) and issubclass(kind, Exception) for kind in kinds)
+    if not (are_errors or is_function) or awaiting.is_async(retry_on):
+        raise JobError(
+            "retry_on must be an exception class, a tuple of such classes, or a plain function of "
+            f"the exception, not {retry_on!r:.80}"
+        )
+    if not retries:
+        raise JobError("retry_on only chooses the errors that are retried: add retries=3")
 
 
 @dataclass(frozen=True)
@@ -187,10 +210,13 @@ class Retrier:
         argument = failed.argument
         if _is_fatal(error):
             self._fail(error, argument)
-        if failed.retries_left:
+        may_retry = self.policy.may_retry(error)
+        if failed.retries_left and may_retry:
             delay_s = min(2 * failed.delay_s or FIRST_DELAY_S, MAX_DELAY_S)
             return [failed._replace(retries_left=failed.retries_left - 1, delay_s=delay_s)]
         if not self.policy.rejects:
+            if not may_retry:
+                mark_final(error)
             self._fail(error, argument)
         if self.unit == "item" or len(argument) == 1:
             return [Rejection(self._first_item(argument), error)]

@@ -4,6 +4,8 @@ from collections.abc import Iterator
 
 from mapreduce.errors import JobError
 
+_FINAL = "_mapreduce_is_final"
+
 
 class TaskError(JobError):
     """An error that fails the attempt. The call is not repeated, and no item is dropped."""
@@ -29,3 +31,12 @@ def with_wrapped(error: BaseException, *, implicitly: bool = False) -> Iterator[
 def contains(error: BaseException, kind: type[TaskError]) -> bool:
     """Return whether an error is of this kind, or wraps or replaces such an error."""
     return any(isinstance(inner, kind) for inner in with_wrapped(error, implicitly=True))
+
+
+def mark_final(error: BaseException) -> None:
+    """Let a user's own exception fail the job without further attempts, unless it is skipped."""
+    vars(error)[_FINAL] = True
+
+
+def is_marked_final(error: BaseException) -> bool:
+    return any(_FINAL in vars(inner) for inner in with_wrapped(error))

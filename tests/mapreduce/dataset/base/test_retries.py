@@ -327,3 +327,43 @@ def test_rejects_of_a_failed_call_are_discarded(way, tmp_path):
     result = checked.write(tmp_path / "out", rejects=True, max_rejects=2, runner="inline")
     assert result.counters["rejected: zero"] == 1
     assert sorted(row["item"] for row in lines_of(*tmp_path.glob("out/_rejected-*"))) == [0, 3]
+
+
+@sync_and_async
+@pytest.mark.parametrize(
+    "retry_on", [TimeoutError, (TimeoutError, EOFError), lambda error: error.args == ("busy",)]
+)
+def test_only_the_errors_of_retry_on_are_retried(is_async, retry_on, tmp_path):
+    def fetch(number):
+        log(tmp_path / "calls", number)
+        raise TimeoutError("busy") if number else LookupError(404)
+
+    options = {"retries": 2, "retry_on": retry_on, "on_error": "reject"}
+    fetched = numbers(3).map(maybe_async(lambda n: n == 2 or fetch(n), is_async), **options)
+    assert fetched.collect(runner="inline") == [True]
+    assert sorted(lines_of(tmp_path / "calls")) == [0, 1, 1, 1]
+
+
+def test_other_error_fails_the_job_without_another_attempt(tmp_path):
+    def fetch(batch):
+        log(tmp_path / "calls", batch)
+        raise LookupError(404)
+
+    with pytest.raises(JobFailed, match="LookupError: 404"):
+        numbers(2).map_batches(fetch, retries=3, retry_on=TimeoutError).collect(processes=1)
+    assert lines_of(tmp_path / "calls") == [[0, 1]]
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"retry_on": TimeoutError}, "add retries=3"),
+        ({"retries": 1, "retry_on": [TimeoutError]}, "a tuple of such classes"),
+        ({"retries": 1, "retry_on": TimeoutError()}, "must be an exception class"),
+        ({"retries": 1, "retry_on": int}, "must be an exception class"),
+        ({"retries": 1, "retry_on": asyncio.sleep}, "a plain function"),
+    ],
+)
+def test_invalid_retry_on_is_refused(options, message):
+    with pytest.raises(JobError, match=message):
+        numbers().map(str, **options)
