@@ -154,6 +154,9 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
             connection.leave_to_parent()
         self.term()
 
+    def _reset_msgid(self) -> None:
+        """Replace zerorpc's method, which draws from the program's global random generator."""
+
     def new_msgid(self) -> bytes:
         """Return a new unique id for a zerorpc message."""
         return b"%s%x" % (self._id_prefix, next(self._id_numbers))

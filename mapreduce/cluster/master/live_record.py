@@ -45,6 +45,7 @@ def summed(run: Run) -> dict[str, Any]:
         "skipped": tuple(summary.skipped),
         "notes": (*too_large, *summary.notes),
         "profile": tuple(summary.profile),
+        "drawn": tuple(summary.drawn),
         "output_bytes": sum(part.size_bytes for part in parts),
         "main_output_bytes": sum(part.size_bytes for part in parts if is_main(part.name)),
         "output_records": sum(part.records for part in parts),

@@ -107,6 +107,8 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     """Advice and warnings of the latest run."""
     profile: tuple[HotLine, ...] = ()
     """With the option `profile`: the hottest lines of the finished tasks."""
+    drawn: tuple[str, ...] = ()
+    """The random generators from which tasks have drawn, which the job's program advances."""
     output_bytes: int = 0
     main_output_bytes: int | None = None
     """The share of `output_bytes` without named outputs. None in records of earlier releases."""
@@ -237,4 +239,5 @@ def as_summary(record: JobRecord) -> Summary:
         list(record.skipped),
         list(record.notes),
         list(record.profile),
+        list(record.drawn),
     )

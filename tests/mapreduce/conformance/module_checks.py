@@ -4,11 +4,9 @@ from mapreduce import Dataset
 
 FILES = {
     "shop/__init__.py": """
-        import pathlib
+        import pathlib, tempfile
         from .prices import prices
-        with open({runs!r}, "a") as runs:
-            runs.write("x")
-        del runs
+        tempfile.mkdtemp(dir={runs!r})
         NAMES = pathlib.Path(__file__).with_name("names.txt")
     """,
     "shop/names.txt": "tea",
@@ -64,6 +62,7 @@ BY_IMPORT = [
 
 def check_both_ways(notebook, capsys, **where):
     runs = notebook.home / "runs"
+    runs.mkdir()
     (notebook.home / "shop").mkdir()
     for name, text in FILES.items():
         notebook.write(notebook.home / name, text.format(runs=str(runs)))
@@ -73,7 +72,7 @@ def check_both_ways(notebook, capsys, **where):
 
     assert sorted(seen.collect(modules_by_value=True, **where)) == BY_VALUE
     assert "warning" not in capsys.readouterr().err
-    assert runs.read_text() == "x", "tasks have run a top level"
+    assert len(list(runs.iterdir())) == 1, "tasks have run a top level"
 
     imported = sorted(seen.collect(modules=["shop"], **where))
     if where.get("runner") in ("inline", "local"):  # these tasks receive the program's values
@@ -82,7 +81,7 @@ def check_both_ways(notebook, capsys, **where):
     else:
         assert imported == BY_IMPORT
         assert "value of shop.marks.MARK, shop.rules.BLOCKED, " in capsys.readouterr().err
-    assert runs.read_text() != "x"
+    assert len(list(runs.iterdir())) > 1
 
     # The runs must leave the calling program's modules and classes unchanged.
     notebook.cell("first = Seen().of(prices('bb')[0])")

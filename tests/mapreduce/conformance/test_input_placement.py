@@ -60,7 +60,13 @@ def write_books(folder, names):
     return folder
 
 
+def seed():
+    random.seed(0)
+    DICE.seed(7)
+
+
 def parts(job, books, output, **options):
+    seed()
     job.run(books, output=output, **options)
     return [part.read_bytes() for part in sorted(Path(output).glob("part-*"))]
 
@@ -98,6 +104,7 @@ def test_input_in_the_store_gives_same_output_as_local_files(tmp_path):
         for book in books.iterdir():
             files.write(store, f"/copy/{book.name}", io.BytesIO(book.read_bytes()))
         for name, job in JOBS.items():
+            seed()
             cluster.run(job, "/copy", output=f"/{name}")
             paths = (path for path in files.paths_under(store, f"/{name}") if "part-" in path)
             stored = [b"".join(files.read(store, path)) for path in paths]

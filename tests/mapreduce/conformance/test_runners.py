@@ -163,7 +163,7 @@ def test_cluster_overwrite_replaces_only_job_output_and_only_on_success(
 def test_cluster_tasks_do_not_see_state_changed_by_earlier_tasks(ini: Path, store: Client) -> None:
     """`test_task_isolation.py` checks task isolation for the inline and local runners."""
     store_files.write(store, "/traces", io.BytesIO(traces.TEXT))
-    traces.check(traces.job.run("/traces", runner="cluster", cluster=ini))
+    traces.check_job("/traces", runner="cluster", cluster=ini)
 
 
 @pytest.mark.slow

@@ -26,7 +26,7 @@ from tests.mapreduce.conformance import traces
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_tasks_do_not_see_state_changed_by_earlier_tasks(runner: Runner, tmp_path: Path) -> None:
     (tmp_path / "in").write_bytes(traces.TEXT)
-    traces.check(traces.job.run(tmp_path / "in", runner=runner, processes=1))
+    traces.check_job(tmp_path / "in", runner=runner, processes=1)
 
 
 @pytest.mark.slow
@@ -56,7 +56,7 @@ def test_inline_run_leaves_program_and_process_state_unchanged(tmp_path: Path) -
     def state() -> list[Any]:
         held = (traces.number, traces.table, traces.words, traces.Traces.counts, traces.point)
         own = {name: value for name, value in vars(traces).items() if name != "__builtins__"}
-        process = (Path.cwd(), dict(os.environ), sys.path.copy(), sys.stdout, random.getstate())
+        process = (Path.cwd(), dict(os.environ), sys.path.copy(), sys.stdout)
         return [
             repr(held),
             own,
@@ -66,9 +66,13 @@ def test_inline_run_leaves_program_and_process_state_unchanged(tmp_path: Path) -
         ]
 
     before = state()
+    random.seed(0)
     (tmp_path / "in").write_bytes(traces.TEXT)
     traces.job.run(tmp_path / "in", runner="inline")
     assert state() == before
+    advanced = random.Random(0)
+    advanced.getrandbits(64)  # Tasks have drawn, so the program's generator advances once.
+    assert random.getstate() == advanced.getstate()
 
 
 COUNTERS = [itertools.count(), itertools.count(-5, 2), itertools.count(0.1, 0.5)]

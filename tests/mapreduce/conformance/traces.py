@@ -312,13 +312,26 @@ TASKS = 4
 TEXT = b"aaaaaaaaa\n" * TASKS
 """As many splits of the job."""
 RANDOM = ["0.18231669269674677", "0.25626274715208586", "0.31227796289964205", "0.9244807015178612"]
-"""What `random_number` gives in them, wherever they run."""
+"""What `random_number` gives in the tasks of the job file, wherever they run."""
+RANDOM_OF_PROGRAM = [
+    "0.12848050641510678",
+    "0.563415193293634",
+    "0.6189289711478577",
+    "0.7091495174028004",
+]
+"""The same for the job of a program that has set the seed 0."""
 
 
-def check(found):
+def check_job(*inputs, **options):
+    """Run the job from this program, and `check` its result."""
+    random.seed(0)
+    check(job.run(*inputs, **options), RANDOM_OF_PROGRAM)
+
+
+def check(found, numbers=RANDOM):
     """Raise if a task has found what another has left. `found` is what the job gives."""
     found = dict(found)
-    assert found.pop("random_number") == (TASKS, RANDOM)
+    assert found.pop("random_number") == (TASKS, numbers)
     assert len(found.pop("generator_of_random_numbers")[1]) == TASKS
     assert len(found) == len(TRACES) - 2 > 30
     assert {key: (count, len(kinds)) for key, (count, kinds) in found.items()} == dict.fromkeys(

@@ -46,6 +46,7 @@ class Runs:
         job, ran = self.job(**options), []
         for reuse in (True, False):
             output = next(self._outputs)
+            random.seed(0)
             job.run(*inputs or [self.books], output=output, runner="inline", reuse=reuse)
             ran.append(read(output))
         assert ran[0].files == ran[1].files

@@ -33,9 +33,9 @@ def test_reuse_note_names_a_changed_parameter(tmp_path: Path) -> None:
     assert "run: the parameter least changed" in runs.run(params={"least": 2}).notes
 
 
-def test_changed_argv_reruns_inline_tasks_and_is_hidden_from_local_tasks(monkeypatch) -> None:
+def test_changed_argv_reruns_inline_tasks_and_reaches_local_tasks(monkeypatch) -> None:
     arguments = Dataset.range(1).flat_map(lambda _: sys.argv[1:])
     for word in ("one", "two"):
         monkeypatch.setattr(sys, "argv", ["program", word])
         assert arguments.collect(runner="inline", reuse=True) == [word]
-    assert arguments.collect(runner="local") == []
+    assert arguments.collect(runner="local") == ["two"]

@@ -21,7 +21,7 @@ from dynamo.cli.mapreduce import main
 from dynamo.errors import ConfigError
 from dynamo.net.client import Client
 from examples import hadoop_wordcount, wordcount
-from mapreduce import Cluster, Job, Mapper, Reducer, Step
+from mapreduce import Cluster, Dataset, Job, Mapper, Reducer, Step
 from mapreduce.cluster.records import work_folder
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.runs.run import step_folder
@@ -410,6 +410,16 @@ def test_every_task_of_a_job_can_be_replayed(cluster, monkeypatch):
     assert list(replay(store, record, parse_task("1/reduce-0"))) == EXPECTED
 
 
+def test_repeats_on_a_cluster_differ_unless_the_program_sets_the_same_seed(cluster):
+    def trial():
+        return Dataset.range(1).map(lambda _: random.random()).collect(cluster=cluster)
+
+    random.seed(0)
+    first, second = trial(), trial()
+    random.seed(0)
+    assert trial() == first != second
+
+
 def test_replayed_tasks_draw_the_same_random_numbers(cluster):
     def draw_for_line(key, line):
         yield random.random(), 1
@@ -484,7 +494,7 @@ monkey.patch_all()
 import sys
 import gevent
 from dynamo.net.client import Client
-from mapreduce import Cluster, Job, Mapper
+from mapreduce import Cluster, Dataset, Job, Mapper
 
 class Lengths(Mapper):
     def map(self, key, value):
