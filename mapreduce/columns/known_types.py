@@ -39,6 +39,7 @@ from mapreduce.columns.exact_columns import (
     unite,
 )
 from mapreduce.columns.placeholders import GUESSES, usual_type
+from mapreduce.errors import JobError
 
 _Entry = TypeVar("_Entry")
 _EMPTY = FrozenColumns({})
@@ -185,6 +186,12 @@ class ColumnTypes:
             return {}
         return {name: kind for name, kind in unite(self.rows).items() if kind in GUESSES}
 
+    @functools.cached_property
+    def time_strings(self) -> Columns:
+        """The time columns that became strings although the user did not ask for that."""
+        texts = (entry for hint in self.hints for entry in hint.texts.items())
+        return {name: kind for name, kind in texts if kind != NO_TYPE}
+
     def certain_types(self, name: str) -> set[str]:
         """Return a column's types in all `rows`, except those that pandas has only assumed."""
         assumed = {hint.assumed.get(name) for hint in self.hints}
@@ -219,6 +226,15 @@ class ColumnTypes:
 NO_TYPES = ColumnTypes()
 
 
+def unrepresentable_time(name: str) -> JobError:
+    """Return the error for one of the `time_strings` that user code or a result would receive."""
+    return JobError(
+        f"the column {name!r} has a time that Python can't represent, such as a year outside 1 to "
+        "9999, or nanoseconds without pandas or in a time of day: leave the column out, cast it, "
+        'or read the times of Parquet files as strings, with format="parquet:times=text"'
+    )
+
+
 class KnownTypes:
     """A growing set of column types.
 
@@ -239,8 +255,6 @@ class KnownTypes:
     ) -> None:
         self.on_growth: Callable[[], object] | None = None
         """A callback that `add` calls when it has added a new entry."""
-        self.on_time_strings: Callable[[], object] | None = None
-        """A callback for when a hint with `Hint.texts` is added here or to any source."""
         self._added: tuple[set[Any], ...] = set(), set(), set(), set()
         """The added entries for each field of `ColumnTypes`.
 
@@ -269,17 +283,6 @@ class KnownTypes:
             self._outdate()
             if self.on_growth:
                 self.on_growth()
-            if any(hint.texts for hint in types.hints):
-                self._announce_time_strings()
-
-    def _announce_time_strings(self) -> None:
-        waiting = [self]
-        seen = {self}
-        for types in waiting:
-            if types.on_time_strings:
-                types.on_time_strings()
-            waiting += (dependent for dependent in types._dependents if dependent not in seen)
-            seen.update(types._dependents)
 
     def _outdate(self) -> None:
         waiting = [self]

@@ -114,6 +114,8 @@ class Slice(msgspec.Struct, frozen=True, array_like=True):
     """
     local_share: float = 1.0
     """The fraction of the bytes that each of the `nodes` holds at least."""
+    predates_version_6: bool = False
+    """True for a job stored with a plan version below 6. The task sets this field."""
 
     def shows(self, column: str) -> bool:
         """Return whether a column is visible to users, rather than internal to Delta."""

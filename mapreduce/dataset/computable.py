@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, NewType, TypeVar, Unpac
 
 from dynamo.store import Store
 from mapreduce.api.option_values import as_count
+from mapreduce.data.formats.arrow.times import TimeRules
 from mapreduce.data.formats.contract import Batch, check_pyarrow
 from mapreduce.dataset.advice.hooks import Advised
 from mapreduce.dataset.base import batch_formats, operations
@@ -111,7 +112,7 @@ class Computable(Advised, Generic[T_co]):
           `time_limit_s`, `memory_limit_bytes`, `skip_bad_records`, `max_rejects`,
           `reuse_despite_changes`, `reuse_check`, `depends_on`, `labels`, `priority`,
           `max_running`, `slow_start`, `backups` and `profile`.
-        - `times="pandas"` uses pandas' types for the timestamps and durations in files and
+        - `times="pandas"` uses pandas' types for all timestamps and durations in files and
           batches: see docs/reference/dataset-methods.md#column-types.
 
         Args:
@@ -465,8 +466,8 @@ class Computable(Advised, Generic[T_co]):
                 batching.of_items(self._persisted(settings) or self._result(settings))
             )
         tables = self._then(batches.ToTables(*batches.limits(None)))._result(settings)
-        in_pandas = settings.get("times") == "pandas"
-        return iteration.prefetched(batching.of_tables(tables, format, in_pandas=in_pandas))
+        times = TimeRules(in_pandas=settings.get("times") == "pandas")
+        return iteration.prefetched(batching.of_tables(tables, format, times))
 
     def to_pandas(
         self,
@@ -493,7 +494,7 @@ class Computable(Advised, Generic[T_co]):
         """
         settings = merge_options(runner, cluster, processes, reuse, options)
         import_pandas()
-        return frames.frame_of_batches(self._batches(settings), columns)
+        return frames.frame_of_batches(self._batches(settings, actions.WITH_TABLES), columns)
 
     def to_arrow(
         self,
@@ -517,11 +518,11 @@ class Computable(Advised, Generic[T_co]):
         """
         settings = merge_options(runner, cluster, processes, reuse, options)
         check_pyarrow("to_arrow()")
-        return frames.table_of_batches(self._batches(settings))
+        return frames.table_of_batches(self._batches(settings, actions.FOR_ARROW))
 
-    def _batches(self, options: actions.Options) -> list[Batch]:
+    def _batches(self, options: actions.Options, output_format: str) -> list[Batch]:
         """Run the job and return its output in batches, without converting tables to rows."""
-        result = computing.compute(self._node, options, None, actions.WITH_TABLES)
+        result = computing.compute(self._node, options, None, output_format)
         report(result)
         return list(result._frames())
 

@@ -93,7 +93,7 @@ def carried(name: str, column: Any, *, keeps_type: bool = False) -> Column:
     except UNFIT as error:
         raise NeedsRows(f"the column {name!r} has unusual values: {error}") from None
     if not all(map(columns.is_exact, columns.times_in(column))):
-        raise has_time_strings(name)
+        raise has_inexact_times(name)
     return column
 
 
@@ -101,8 +101,8 @@ def decoded(column: Column) -> Column:
     return column.dictionary_decode() if types.is_dictionary(column.type) else column
 
 
-def has_time_strings(name: str) -> NeedsRows:
-    return NeedsRows(f"the column {name!r} has times that become strings, such as nanoseconds")
+def has_inexact_times(name: str) -> NeedsRows:
+    return NeedsRows(f"the column {name!r} has times with nanoseconds or unusual years")
 
 
 def _is_refused(kind: Any) -> bool:

@@ -16,7 +16,7 @@ from typing import Any, ClassVar, Literal, Protocol
 import msgspec
 
 from mapreduce.api import Pair
-from mapreduce.columns.known_types import NO_TYPES, ColumnTypes
+from mapreduce.columns.known_types import NO_TYPES, ColumnTypes, unrepresentable_time
 from mapreduce.data import codecs
 from mapreduce.data.batching import Batcher, fitting
 from mapreduce.data.codecs import Codec, Compressor
@@ -256,6 +256,8 @@ class WriteFormat(ABC):
         """Yield the pairs of a file in this format. `name` is used in error messages."""
         file = msgspec.structs.replace(whole_file(name), is_output=True)
         for batch in self.reads_back().read(file, BlocksReader(iter(blocks))):
+            for column in batch.column_types.time_strings:
+                raise unrepresentable_time(column)
             yield from batch.pairs
 
 

@@ -24,6 +24,7 @@ from mapreduce.data.columnar.tables import Column
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.arrow import column_building, columns
 from mapreduce.data.formats.arrow.column_casts import UNFIT
+from mapreduce.data.formats.arrow.times import DEFAULT_RULES, TimeRules
 from mapreduce.data.sql.evaluation import Request, evaluate_all, explained
 from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.input_types import USUAL_DIGITS, FieldType, with_usual_digits
@@ -50,13 +51,9 @@ def evaluate(
     schemas: Sequence[Columns],
     warn: Callable[[str], None] | None = None,
     doubtful: Collection[str] = (),
-    *,
-    in_pandas: bool = False,
+    times: TimeRules = DEFAULT_RULES,
 ) -> list[list[Any]]:
-    """Return for each expression a list with its result for each row, or raise `JobError`.
-
-    `in_pandas` is True if the action has times="pandas".
-    """
+    """Return for each expression a list with its result for each row, or raise `JobError`."""
     batch = _Batch(rows, schemas)
 
     def compute(chosen: Sequence[Expression], *, borrows: bool) -> list[list[Any]]:
@@ -75,7 +72,7 @@ def evaluate(
             for number, column in zip(present, evaluate_all(requests, len(group), doubtful)):
                 of_expression = results[number]
                 with explained(chosen[number], {}):
-                    for at, value in zip(group, _values(column, in_pandas), strict=True):
+                    for at, value in zip(group, _values(column, times), strict=True):
                         of_expression[at] = value
         return results
 
@@ -255,14 +252,11 @@ def _full_type(value: Any) -> object:
     return column_building.variant_of(value)
 
 
-def _values(column: Column, in_pandas: bool) -> list[Any]:
-    """Convert a result column to Python. Raises ValueError for a time that doesn't fit.
-
-    Converting the whole column to strings, as readers do, would let one row affect the others.
-    """
-    if not all(columns.is_exact(leaf, in_pandas=in_pandas) for leaf in columns.times_in(column)):
+def _values(column: Column, times: TimeRules) -> list[Any]:
+    """Convert a result column to Python. Raises ValueError for a time that doesn't fit."""
+    if (form := columns.form_of([column], times)) == "text":
         raise ValueError(
-            "a result is a time with nanoseconds, or a year outside 1 to 9999: cast it with "
-            "::timestamptz, or if it has no zone with ::timestamp or ::text"
+            "a result is a time that Python can't represent, such as a year outside 1 to 9999: "
+            "cast it with ::text, or with ::timestamp or ::timestamptz to drop its nanoseconds"
         )
-    return columns.values(column, in_pandas=in_pandas)
+    return columns.values(column, form)

@@ -204,8 +204,7 @@ def _refuse_nanoseconds(
             )
             raise JobError(
                 f"can't compute {expression}: {dotted(path)} has a duration with nanoseconds, "
-                'which SQL would cut off. Use a function and pass times="pandas" to the action'
-                + (rounding if len(path) == 1 else "")
+                "which SQL would cut off. Use a function" + (rounding if len(path) == 1 else "")
             )
     for paths in expression.differences:
         times = [used[p] for p in paths if p in used and _is_naive_timestamp(used[p].type)]

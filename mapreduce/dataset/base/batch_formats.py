@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Any, Literal
 
+from mapreduce.data.formats.arrow.times import TimeRules
 from mapreduce.data.formats.contract import check_pyarrow
 from mapreduce.dataset.base.arguments import check_choice
 
@@ -48,12 +49,9 @@ def group_frames() -> Any:
     return module
 
 
-CONVERSIONS: dict[str, Callable[..., Any]] = {
-    "arrow": lambda table, **_: assumed_types().unmarked(table),
-    "numpy": lambda table, **options: row_tables().arrays_of(table, **options),
-    "pandas": lambda table, **options: row_tables().frame_of(table, **options),
+CONVERSIONS: dict[str, Callable[[Any, TimeRules], Any]] = {
+    "arrow": lambda table, _: assumed_types().unmarked(table),
+    "numpy": lambda table, times: row_tables().arrays_of(table, times),
+    "pandas": lambda table, times: row_tables().frame_of(table, times),
 }
-"""For each batch format, a function that converts a `pyarrow.Table` to it.
-
-With the option `in_pandas`, times that become Python objects use pandas' types.
-"""
+"""For each batch format, a function that converts a `pyarrow.Table` to it."""

@@ -125,8 +125,12 @@ class UnpackFiles(UnpackStored):
 # Writing -----------------------------------------------------------------------------------------
 
 
+@dataclass(frozen=True)
 class Pack(KeepsRows):
     """Converts items to records for a pickle file, giving non-pairs a placeholder key."""
+
+    is_result: bool = field(default=False, kw_only=True)
+    """True if the user may receive the items as Python objects."""
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         return packed(items)

@@ -25,7 +25,6 @@ from mapreduce.dataset.plan import (
     gates,
     refused_draws,
     table_path,
-    time_strings,
 )
 from mapreduce.dataset.plan.function_seeds import FunctionSeeds, first_name
 from mapreduce.dataset.shuffles import key_kinds
@@ -61,8 +60,8 @@ class Chain(OwnFactory):
     """For a mapper, the columns by which the shuffle will sort or group the rows."""
     key_subject = ""
     """The shuffle's unique name in the job, if the kinds of its `key_fields` must agree."""
-    checks_times = False
-    """True to apply `time_strings`. Jobs that were stored before plan version 5 don't."""
+    refuses_time_strings = False
+    """False in jobs stored with a plan version below 6, whose functions receive such strings."""
     feeds_split = False
     """True if a later task applies `split` to the results; set by `mark_chains_before_splits`."""
     recomputed = 0
@@ -72,7 +71,7 @@ class Chain(OwnFactory):
     def __init__(self, method: str, operations: Sequence[Operation], name: str = "") -> None:
         self.method = method
         self.operations = tuple(operations)
-        self.checks_times = plan_version.current() >= 5
+        self.refuses_time_strings = plan_version.current() >= 6
         labels = filter(None, (operation.label for operation in operations))
         self.__name__ = name or " > ".join(labels) or "items"
 
@@ -82,7 +81,7 @@ class Chain(OwnFactory):
         chain.wanted_after = self.wanted_after
         chain.key_fields = self.key_fields
         chain.key_subject = self.key_subject
-        chain.checks_times = self.checks_times
+        chain.refuses_time_strings = self.refuses_time_strings
         chain.feeds_split = self.feeds_split
         return chain
 
@@ -91,7 +90,7 @@ class Chain(OwnFactory):
         first = [Pairs(), ToTables(*limits(None))] if isinstance(reader, FromFile) else [Pairs()]
         chain = Chain("map_all", (*first, *rest), self.__name__)
         chain.wanted_after = self.wanted_after
-        chain.checks_times = self.checks_times
+        chain.refuses_time_strings = self.refuses_time_strings
         chain.feeds_split = self.feeds_split
         chain.recomputed = self.recomputed and self.recomputed + len(first) - 1
         return chain
@@ -180,10 +179,14 @@ class _Method(OwnMethod):
             if at in searches:
                 items = searches[at].watch(items)
             if at >= begun:
-                around = column_flow.types_around(operation, types, wanted_after, context)
+                around = column_flow.types_around(
+                    operation,
+                    types,
+                    wanted_after,
+                    context,
+                    checks_times=self.__self__.refuses_time_strings,
+                )
                 items = _run(operations, at, items, around, context, seeds)
-                if self.__self__.checks_times:
-                    items = time_strings.watch(operation, items, types, context)
                 types = around.after
             aliasing = max(aliasing, operation.aliasing)
         if subject := self.__self__.key_subject:

@@ -5,7 +5,7 @@ are used only if an operation in between benefits. Tasks and `explain` share thi
 
 A task also switches from tables to rows when it encounters:
 
-- a column of time values that become strings, or any column of time values with `times="pandas"`;
+- times with nanoseconds or years outside 1 to 9999, or any times with `times="pandas"`;
 - a `float16` column, an extension type such as UUID, or a very deeply nested column;
 - a table that differs from the previous table in its columns, or in a column's kind of value
   (floats after integers, for example);

@@ -1,17 +1,13 @@
-"""The `times` option of actions, which chooses the Python types for values of time columns.
-
-Even with `times="pandas"`, a column with years outside 1 to 9999 becomes strings.
-"""
+"""The `times` option of actions, which chooses the Python types for values of time columns."""
 
 from dataclasses import replace
 
 from mapreduce.api import Input
 from mapreduce.data.formats.options import Spelling
 from mapreduce.dataset.base.arguments import check_choice
-from mapreduce.dataset.base.operations import (
-    Operation,
-)
+from mapreduce.dataset.base.operations import Operation
 from mapreduce.dataset.verbs.batches import MakesTimes
+from mapreduce.engine.plan import plan_version
 from mapreduce.runners.result import import_pandas
 
 DEFAULT = "exact"
@@ -38,6 +34,6 @@ def of_input(job_input: Input, times: str) -> Input:
 
 
 def of_operation(operation: Operation, times: str) -> Operation:
-    if times == "pandas" and isinstance(operation, MakesTimes):
-        return replace(operation, in_pandas=True)
-    return operation
+    if not isinstance(operation, MakesTimes):
+        return operation
+    return replace(operation, in_pandas=times == "pandas", has_old_times=plan_version.current() < 6)

@@ -43,6 +43,8 @@ Rewrite = Callable[[list[Step]], list[Step]]
 
 WITH_TABLES = "\0pickle with tables"
 """A pseudo output format for temporary results: pickle, with Arrow tables kept as tables."""
+FOR_ARROW = "\0pickle for Arrow"
+"""Like `WITH_TABLES`, for a result whose rows become an Arrow table."""
 
 _OF_RUN = ("runner", "processes", "cluster", "progress")
 _OF_WRITE = ("file_size", "rejects", "overwrite", "append")
@@ -88,10 +90,10 @@ def job_of(
         raise JobError(
             'the format "files" writes a file for each item: leave out `files=N` and `file_size`'
         )
-    if output_format == WITH_TABLES:
+    if output_format in (WITH_TABLES, FOR_ARROW):
         # Workers must not write tables if this program lacks pyarrow to read them.
-        has_arrow = importlib.util.find_spec("pyarrow") is not None
-        writer: Operation = records.PackTables() if has_arrow else records.Pack()
+        pack = records.PackTables if importlib.util.find_spec("pyarrow") else records.Pack
+        writer: Operation = pack(is_result=output_format == WITH_TABLES)
         written = "pickle"
     else:
         writer, written = writers.writer_for(output_format, output, is_partitioned)
@@ -124,7 +126,7 @@ def job_of(
         return rewrite(steps)
 
     def for_objects() -> list[Step]:
-        return steps_to(guarded.last, records.Pack(), makes_files=False)
+        return steps_to(guarded.last, records.Pack(is_result=True), makes_files=False)
 
     steps = steps_to(*files.applied(to_write, writer, written), makes_files)
     has_objects = isinstance(writer, records.Pack)

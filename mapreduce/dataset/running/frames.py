@@ -105,26 +105,6 @@ def frame_of(items: Sequence[Any], columns: Iterable[str] | None) -> Any:
 
 def frame_of_batches(batches: Sequence[Batch], columns: Iterable[str] | None) -> Any:
     """Build a DataFrame from result batches, which may contain Arrow tables or rows."""
-    frame = _frame_of_items(batches, columns)
-    known_types = _known_types(batches)
-    for name in {name for hint in known_types.hints for name in hint.texts} & {*frame.columns}:
-        _restore_nanoseconds(frame, name, known_types)
-    return frame
-
-
-def _restore_nanoseconds(frame: Any, name: str, known_types: ColumnTypes) -> None:
-    """Convert a column's strings back to times, if only their nanoseconds made them strings."""
-    from mapreduce.data.formats.arrow import row_tables  # only pyarrow creates such strings
-
-    if frame.columns.is_unique and frame[name].dtype.kind == "O":
-        values = frame[name].astype(object).where(frame[name].notna(), None)
-        with contextlib.suppress(JobError):  # a function has put other values into the column
-            column = row_tables.table_of([{name: value} for value in values], known_types)[name]
-            if str(column.type).startswith(("timestamp[ns", "duration[ns")):
-                frame[name] = column.to_pandas()
-
-
-def _frame_of_items(batches: Sequence[Batch], columns: Iterable[str] | None) -> Any:
     parts: list[Iterable[Pair]] = [batch.pairs for batch in batches if batch.size]
     if isinstance(columns, str):
         if parts and not isinstance(parts[0], ItemTable):

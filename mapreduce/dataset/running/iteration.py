@@ -1,6 +1,5 @@
 """`iter_batches`: cuts the items of a result into batches, in constant memory."""
 
-import functools
 import itertools
 import random
 from collections import deque
@@ -10,6 +9,7 @@ from typing import Any
 
 from dynamo.system.threads import ThreadPool
 from mapreduce.data.batching import Batcher
+from mapreduce.data.formats.arrow.times import TimeRules
 from mapreduce.dataset.base.batch_formats import CONVERSIONS, assumed_types
 from mapreduce.dataset.verbs.batches import lists
 
@@ -44,19 +44,21 @@ class Batching:
             window.clear()  # free the memory before reading the next window
 
     def of_tables(
-        self, tables: Iterable[Any], batch_format: str, *, in_pandas: bool = False
+        self, tables: Iterable[Any], batch_format: str, times: TimeRules
     ) -> Iterator[Any]:
         from mapreduce.data.formats.arrow.copies import copy_of  # these need pyarrow
         from mapreduce.data.formats.arrow.windows import picker, windows
 
         order = self._new_order()
-        convert = functools.partial(CONVERSIONS[batch_format], in_pandas=in_pandas)
+        convert = CONVERSIONS[batch_format]
         typed = assumed_types().resolved(tables)
         for window in windows(typed, self._window, self._for_all, SHUFFLED_BYTES):
             if self.seed is not None or self.ranks > 1:
-                yield from map(convert, map(picker(window), self._places(len(window), order)))
+                batches = map(picker(window), self._places(len(window), order))
+                yield from map(convert, batches, itertools.repeat(times))
+                del batches
             elif len(window) == self.size or not self.drop_last:
-                yield convert(copy_of(window.combine_chunks()))
+                yield convert(copy_of(window.combine_chunks()), times)
             del window  # free the memory before reading the next window
 
     def _new_order(self) -> random.Random:

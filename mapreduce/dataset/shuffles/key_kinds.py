@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Context
-from mapreduce.columns.exact_columns import NO_TYPE
 from mapreduce.columns.kind_conflicts import (
     NUMBER,
     SPELLED_DATE,
@@ -139,10 +138,7 @@ class _Report:
             return
         self._seen.add((kind, position))
         place = f"part{position} of its keys" if position else "its keys"
-        remedy = (
-            "convert the keys of one side, as with read(types=...) or with_columns. For times with "
-            'nanoseconds, pass times="pandas" to the action'
-        )
+        remedy = "convert the keys of one side, as with read(types=...) or with_columns"
         seen = Seen(place, kind, self._operation.side)
         sighting = Sighting(kinds=(seen,), name=self._operation.call, remedy=remedy)
         sighting.add_to(self._context._engine.sightings, self._operation.subject)
@@ -239,8 +235,7 @@ class KeyColumns:
         self._reported.add((name, kind))
         remedy = (
             "each type would be ordered and grouped apart. Convert the field to one type first, "
-            "as with read(types=...) or with_columns. For times with nanoseconds, pass "
-            'times="pandas" to the action'
+            "as with read(types=...) or with_columns"
         )
         seen = Seen(repr(name), kind)
         sighting = Sighting(kinds=(seen,), name="a sort or grouping", remedy=remedy)
@@ -248,17 +243,10 @@ class KeyColumns:
 
 
 def _key_types(types: ColumnTypes, name: str) -> Iterator[str]:
-    """Yield the types that the inputs give to a key field.
-
-    A reader turns a file's times into strings if Python can't represent one of them. Only the
-    hints record that, and they also pass through the user's functions.
-    """
+    """Yield the types that the inputs give to a key field. Hints also pass through functions."""
     yield from types.certain_types(name)
-    for hint in types.hints:
-        if hint.texts.get(name, NO_TYPE) != NO_TYPE:
-            yield "string"
-        elif hint.schema.get(name, "").startswith(("timestamp", "duration")):
-            yield hint.schema[name]
+    hinted = (hint.schema.get(name, "") for hint in types.hints)
+    yield from (kind for kind in hinted if kind.startswith(("timestamp", "duration")))
 
 
 def _kind_of_column(type_name: str) -> str:

@@ -109,11 +109,11 @@ class MapWholeGroups(Call, ReturnsTables):
         if self.batch_format == "list":
             yield batch.rows
         elif self.batch_format == "pandas":
-            yield from group_frames().frames_of(batch.rows, batch.sizes, in_pandas=self.in_pandas)
+            yield from group_frames().frames_of(batch.rows, batch.sizes, self.times)
         else:
             convert = CONVERSIONS[self.batch_format]
             for start, stop in itertools.pairwise(itertools.accumulate(batch.sizes, initial=0)):
-                yield convert(batch.rows[start:stop], in_pandas=self.in_pandas)
+                yield convert(batch.rows[start:stop], self.times)
 
     # Calling the function and converting its results
 
@@ -151,7 +151,7 @@ class MapWholeGroups(Call, ReturnsTables):
         def rows_of(result: Any) -> Items:
             [table] = self._convert([(key, result)], like, context)
             table = self._noted(table, like, self.batch_format, types, context)
-            rows: Items = row_tables().rows_of(table, in_pandas=self.in_pandas)
+            rows: Items = row_tables().rows_of(table, self.times)
             return rows
 
         items = watched(returned, self.function, key, context, "key")
@@ -172,11 +172,11 @@ class MapWholeGroups(Call, ReturnsTables):
             # The program's filters may turn a warning of `concat` into an error.
             with contextlib.suppress(JobError, Warning):
                 frame = sys.modules["pandas"].concat([df for _, df in calls], ignore_index=True)
-                return [row_tables().as_table(frame, like)]
+                return [row_tables().as_table(frame, like, self.times)]
         tables = []
         for key, result in calls:
             try:
-                tables.append(row_tables().as_table(result, like))
+                tables.append(row_tables().as_table(result, like, self.times))
             except Exception as error:
                 fail(self.function, error, key, context, "key")
         return tables

@@ -8,11 +8,12 @@ from typing import Any
 
 from mapreduce.api import Context
 from mapreduce.columns.exact_columns import Columns
-from mapreduce.columns.known_types import ColumnTypes, KnownTypes
+from mapreduce.columns.known_types import ColumnTypes, KnownTypes, unrepresentable_time
 from mapreduce.data import batching, columnar
 from mapreduce.data.columnar.stream import Part, TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats import by_ending, tabular
+from mapreduce.data.formats.arrow.times import TimeRules
 from mapreduce.data.formats.wanted import ALL
 from mapreduce.dataset.base import column_hints
 from mapreduce.dataset.base.batch_formats import CONVERSIONS, assumed_types, empty_times, row_tables
@@ -52,8 +53,11 @@ def lists(items: Items, size: int, budget_bytes: int = 0) -> Iterator[list[Any]]
 
 def items_of(returned: Any) -> Any:
     """Return a batch function's result as items, converting a table or dict of columns to rows."""
-    table = _table_in(returned)
-    return items_in(returned) if table is None else row_tables().rows_of(table)
+    if (table := _table_in(returned)) is None:
+        return items_in(returned)
+    for name in row_tables().hint_of(table).texts:
+        raise unrepresentable_time(name)
+    return row_tables().rows_of(table)
 
 
 def _are_tables(returned: Any) -> bool:
@@ -71,6 +75,12 @@ class MakesTimes(Operation):
 
     in_pandas: bool = field(default=False, kw_only=True)
     """True to use pandas' time types, as the option times="pandas" requests."""
+    has_old_times: bool = field(default=True, kw_only=True)
+    """Cleared by the compiler, except in jobs that were stored with a plan version below 6."""
+
+    @property
+    def times(self) -> TimeRules:
+        return TimeRules(self.in_pandas, self.has_old_times)
 
     def _note(
         self, table: Any, types: KnownTypes, context: Context, placeholders: Columns = NO_COLUMNS
@@ -79,12 +89,14 @@ class MakesTimes(Operation):
 
         `placeholders` replace the types of some columns.
         """
-        hint = row_tables().hint_of(table, in_pandas=self.in_pandas)
+        hint = row_tables().hint_of(table, self.times)
         if hint.orders and len(types.value.hints) > MAX_HINTS:
             hint = replace(hint, orders={})
         columns = row_tables().exact_columns_of(table, hint)
         types.add(ColumnTypes([hint], rows=[{**columns, **placeholders}]))
         context._engine.returned_types.add(ColumnTypes([hint]))
+        if hint.texts and (check_columns := context._engine.input_types.on_growth):
+            check_columns()
 
     def _part_of(self, table: Any, context: Context) -> Part:
         """Wrap a non-empty Arrow table as an `ItemTable` if possible; else iterate its rows."""
@@ -93,7 +105,7 @@ class MakesTimes(Operation):
             return columnar.arrays.rows_in(table, in_pandas=self.in_pandas)
         except NeedsRows as reason:
             context._engine.reasons_for_rows.update(reason.args)
-            rows: Items = row_tables().rows_of(table, in_pandas=self.in_pandas)
+            rows: Items = row_tables().rows_of(table, self.times)
             return rows
 
 
@@ -159,7 +171,7 @@ class MapLists(Call, InBatches, ReturnsTables, Retryable):
                 types.after.add(types.before.value.only_hints)
             else:
                 table = self._noted(table, None, "list", types, context)
-                results = row_tables().rows_of(table, in_pandas=self.in_pandas)
+                results = row_tables().rows_of(table, self.times)
             results = watched(results, self.function, batch, context, "batch")
             yield from self._list_items(results)
 
@@ -259,7 +271,8 @@ class MapTables(Call, ReturnsTables, Retryable):
         for batch, returned in self._calls(batches, context):
             for result in returned if _are_tables(returned) else [returned]:
                 try:
-                    table = row_tables().as_table(self._converted(result, self.batch_format), batch)
+                    converted = self._converted(result, self.batch_format)
+                    table = row_tables().as_table(converted, batch, self.times)
                 except Exception as error:
                     fail_at_table(self.function, error, batch, context)
                 yield self._noted(table, batch, self.batch_format, types, context)
@@ -269,7 +282,7 @@ class MapTables(Call, ReturnsTables, Retryable):
         convert = CONVERSIONS[self.batch_format]
 
         def call(batch: Any) -> Any:
-            returned = self.function(convert(batch, in_pandas=self.in_pandas))
+            returned = self.function(convert(batch, self.times))
             return materialize(returned) if isinstance(returned, Iterator) else returned
 
         if self.policy:
@@ -285,7 +298,7 @@ class MapTables(Call, ReturnsTables, Retryable):
 
 class ToRows(MakesTimes, KeepsRows):
     def apply(self, items: Items, context: Context) -> Items:
-        rows_of = functools.partial(row_tables().rows_of, in_pandas=self.in_pandas)
+        rows_of = functools.partial(row_tables().rows_of, times=self.times)
         return itertools.chain.from_iterable(map(rows_of, items))
 
     def in_tables(self, items: Items, context: Context) -> TableStream:

@@ -113,7 +113,7 @@ class UsesSql(batches.MakesTimes):
                 schemas, doubtful = inputs_of_batch(functools.partial(_values_in, rows))
                 with names.suggesting():
                     results = sql.by_rows.evaluate(
-                        self.expressions, rows, schemas, warn, doubtful, in_pandas=self.in_pandas
+                        self.expressions, rows, schemas, warn, doubtful, self.times
                     )
                 yield from self._items_with(batch, results)
 

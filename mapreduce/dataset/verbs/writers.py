@@ -123,7 +123,7 @@ def writer_for(output_format: str, output: str, is_partitioned: bool) -> tuple[O
     name, *options = output_format.split(":")
     form: Any = formats.writing(output_format)
     if name == "pickle":
-        return Pack(), output_format
+        return Pack(is_result=True), output_format
     needs_pairs = output.startswith(KEYS) or name == formats.FILES
     if needs_pairs or "keys=yes" in options or getattr(form, "key_fields", 1) > 1:
         return ExpectPairs("write()"), output_format

@@ -20,9 +20,9 @@ samples its input, and thereby which part file receives a row.
    and its decimals have placeholder types. Many tiny files get more splits, and wide Parquet files
    get no empty ones. A task's number of operations is limited. Overlapping scans give a key once.
    These are errors: a hidden file that looks like data, an SQL field that no row has, pandas
-   periods, time strings that would compare wrongly, durations with nanoseconds in SQL, a partition
-   column that another `read` turns into strings, and a table among the results of a function that
-   takes lists.
+   periods, durations with nanoseconds in SQL, a partition column that another `read` turns into
+   strings, and a table among the results of a function that takes lists.
+6. Times with nanoseconds are pandas objects instead of strings (`Slice.predates_version_6`).
 
 The version is a context variable because a job file may call `Dataset.to_job` itself.
 """
@@ -34,7 +34,7 @@ from typing import Any
 
 KEY = "_plan_version"
 """The version's key in `Code.pipeline`."""
-LATEST = 5
+LATEST = 6
 _version = ContextVar("plan_version", default=LATEST)
 
 

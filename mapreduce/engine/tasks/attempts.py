@@ -115,11 +115,7 @@ def run_attempt(
     `BadRecord` for input in a wrong format.
     """
     started = time.perf_counter()
-    with (
-        output_types.with_hints(task),
-        enter_user_code(task),
-        counting_second_passes(task.counters),
-    ):
+    with enter_user_code(task), counting_second_passes(task.counters):
         if task.subjob.sampling:
             pieces = _sample(task)
         elif isinstance(task.task_spec, MapTask):

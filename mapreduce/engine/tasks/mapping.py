@@ -7,6 +7,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from mapreduce.api import Mapper, Pair
+from mapreduce.columns.known_types import unrepresentable_time
 from mapreduce.data import formats, inputs
 from mapreduce.data.formats import Batch, ReadFormat, table_reader
 from mapreduce.data.formats.contract import FileTooLarge
@@ -20,7 +21,7 @@ from mapreduce.engine.plan import plan_version
 from mapreduce.engine.plan.specs import INTERMEDIATE_FORMAT
 from mapreduce.engine.plan.task_errors import FinalError
 from mapreduce.engine.shuffle import sampling
-from mapreduce.engine.tasks import partition_values, pickled_input, unordered_times
+from mapreduce.engine.tasks import partition_values, pickled_input
 from mapreduce.engine.tasks.attempt_context import AttemptContext
 from mapreduce.engine.tasks.progress import ProgressReader
 from mapreduce.engine.usercode import async_mappers, calling, functions
@@ -32,8 +33,7 @@ def map_split(task: AttemptContext) -> Iterator[Pair]:
     """Return the mapper's output for the task's split. Reading and mapping happen lazily."""
     mapper = make_mapper(task)
     own = calling.own_method(mapper)
-    has_new_rules = not task.input.has_old_rules
-    if own is not None and has_new_rules:
+    if own is not None and not task.input.has_old_rules:
         partition_values.check(task.map_task.split.slices, own)
     # Skipping bad records and `limit` both count and display whole records, so the reader
     # must not drop fields or rows.
@@ -44,8 +44,9 @@ def map_split(task: AttemptContext) -> Iterator[Pair]:
     if own is not None and own.csv_refusal:
         records = _without_csv(task, records, own.csv_refusal)
     takes_objects = own is None and not as_tables and not isinstance(mapper, ExecutableTask)
-    if takes_objects and has_new_rules and _may_compare_records(task):
-        records = unordered_times.checked(records)
+    version = plan_version.of(task.subjob.spec.code.pipeline)
+    if takes_objects and version >= 6 and _may_compare_records(task):
+        records = map(_without_time_strings, records)
     return call_mapper(task, mapper, records, task.map_task.split)
 
 
@@ -56,6 +57,12 @@ def _may_compare_records(task: AttemptContext) -> bool:
         return True
     has_mapper = bool(task.input.mapper) or task.step.mapper not in (None, Mapper)
     return has_mapper or isinstance(formats.writing(subjob.output_format), WritePickle)
+
+
+def _without_time_strings(batch: Batch) -> Batch:
+    for name in batch.column_types.time_strings:
+        raise unrepresentable_time(name)
+    return batch
 
 
 def _without_csv(task: AttemptContext, batches: Iterator[Batch], reason: str) -> Iterator[Batch]:
@@ -122,8 +129,8 @@ def read_batches(
     last_name = ""
     folder = task.environment.folder
     slices = split.slices
-    if plan_version.of(task.subjob.spec.code.pipeline) < 5:
-        slices = tuple(replace(part, is_literal=True) for part in slices)
+    if (version := plan_version.of(task.subjob.spec.code.pipeline)) < 6:
+        slices = tuple(replace(p, is_literal=version < 5, predates_version_6=True) for p in slices)
     for part in slices:
         name = pickled_input.UNTRUSTED_FORMAT if part.path in untrusted else input_format
         if name != last_name:  # reuse the reader, as a split may have thousands of small files

@@ -17,12 +17,11 @@ When the types come from the first input file:
 - The input option `pairs=yes` reads each row as a key and a value, without column names. The types
   are then copied by position, counting from the right, so the last output column takes the type of
   the last input column.
-- A time column is written with its original type, even if the job's code received it as strings
-  because `datetime` could not represent its values.
+- A time column is written with its original type, even if it was copied as strings because Python
+  could not represent its values.
 - If the job's code converted times to another zone, they are written in the new zone.
 """
 
-import contextlib
 import functools
 import re
 from collections.abc import Callable, Iterable, Iterator
@@ -47,11 +46,6 @@ from mapreduce.engine.tasks.attempt_context import AttemptContext
 
 _NARROW_FLOAT = re.compile(r"\b(half)?float\b(?!:)")
 """Matches float16 and float32 in a pyarrow type string, which calls float32 "float"."""
-_AS_STRINGS = (
-    "has times that Python can't represent, so the files and batches that contain them yield "
-    "strings, which don't compare as times: to group or sort by this column, pass "
-    'times="pandas" to the action'
-)
 
 
 def encoder_factory(task: AttemptContext) -> Callable[[], formats.Encoder] | None:
@@ -131,24 +125,6 @@ def _unknown_types(description: str, *, has_names: bool) -> Iterator[Note]:
         f'beside other outputs: write it with format="parquet:columns={names}:types={kinds}", '
         "where TYPE is int64, double, string or the like",
     )
-
-
-@contextlib.contextmanager
-def with_hints(task: AttemptContext) -> Iterator[None]:
-    """Add a note to a TypeError about any time columns that were read as strings.
-
-    Comparing such a string with a time is a likely cause.
-    """
-    try:
-        yield
-    except TypeError as error:
-        context = task.context
-        if context._engine.output_types is not None:
-            seen = KnownTypes(context._engine.input_types, context._engine.returned_types)
-            for name, kind in sorted(_merged(seen.value).texts.items()):
-                if kind != NO_TYPE:  # otherwise the user has chosen times=text
-                    error.add_note(f"the column {name!r} {_AS_STRINGS}")
-        raise
 
 
 def _merged(types: ColumnTypes) -> Hint:

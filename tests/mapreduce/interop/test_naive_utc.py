@@ -98,9 +98,8 @@ def test_int96_nanoseconds_are_not_rounded(tmp_path):
     pq.write_table(table, tmp_path / "a.parquet", flavor="spark")
     Dataset.read(tmp_path / "a.parquet").write(tmp_path / "out", format="parquet", **INLINE)
     assert pq.read_table(tmp_path / "out")["at"].cast("int64").to_pylist() == [1]
-    assert Dataset.read(tmp_path / "out").collect(**INLINE) == [
-        {"at": "1970-01-01T00:00:00.000000001"}
-    ]
+    [row] = Dataset.read(tmp_path / "out").collect(**INLINE)
+    assert row["at"].isoformat() == "1970-01-01T00:00:00.000000001"
 
 
 def test_naive_utc_metadata_does_not_affect_a_non_timestamp_column(events, tmp_path):

@@ -2,8 +2,8 @@
 
 Arrow's times may have nanoseconds, and years that Python's types don't support. A column is
 read as `datetime`, `date`, `time` or `timedelta` if that represents all its values exactly,
-and otherwise as strings (`mapreduce.data.formats.arrow.times`), which `parse_time` reads
-back. With `in_pandas`, pandas' types are used instead, because they hold nanoseconds.
+and otherwise with pandas' types. If those fail too, it travels as strings
+(`mapreduce.data.formats.arrow.times`) that only a copy may use, and that `parse_time` reads back.
 """
 
 import array
@@ -11,10 +11,11 @@ import functools
 import operator
 import re
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from datetime import UTC, date, datetime, timedelta, tzinfo
 from importlib import import_module
-from typing import Any
+from importlib.util import find_spec
+from typing import Any, Literal
 
 import pyarrow
 import pyarrow.compute
@@ -22,11 +23,16 @@ from pyarrow import types
 
 from mapreduce.data.formats.arrow import times
 
+Form = Literal["python", "pandas", "text"]
+"""The types that the times in a column become."""
+
 _DIGITS = {"s": 0, "ms": 3, "us": 6, "ns": 9}
 """Unit -> the number of digits in the fraction of a second."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _ZEROS = re.compile(r"(?:\.0+|(?<=\.\d{3})0+|(?<=\.\d{6})0+)(?!\d)")
 _EPOCH_DAY = date(1970, 1, 1).toordinal()
+_NOT_A_TIME = -(2**63)
+"""The count of nanoseconds that pandas takes for a missing value."""
 
 
 def of_integers(numbers: Sequence[int], bits: int = 64) -> Any:
@@ -42,13 +48,6 @@ def has_times(kind: Any) -> bool:
     return (types.is_temporal(kind) and not types.is_interval(kind)) or any(
         has_times(kind.field(at).type) for at in range(kind.num_fields)
     )
-
-
-def time_types(kind: Any) -> list[Any]:
-    """Return the types of the dates, times, timestamps and durations that a type is or contains."""
-    if types.is_temporal(kind):
-        return [kind] if has_times(kind) else []
-    return [leaf for at in range(kind.num_fields) for leaf in time_types(kind.field(at).type)]
 
 
 def is_plain(kind: Any) -> bool:
@@ -68,10 +67,26 @@ def times_in(column: Any) -> list[Any]:
     return [times for part in parts for times in times_in(part)]
 
 
-def is_exact(column: Any, *, in_pandas: bool = False) -> bool:
+def forms(rules: times.TimeRules) -> list[Form]:
+    """Return the forms that a column tries in turn, before it falls back to "text"."""
+    if rules.in_pandas:
+        return ["pandas"]
+    return ["python"] if rules.are_old else ["python", "pandas"]
+
+
+def form_of(chunks: Iterable[Any], rules: times.TimeRules) -> Form:
+    """Return the first form that represents all times in a column exactly."""
+    leaves = [leaf for chunk in chunks for leaf in times_in(chunk)]
+    exact = (form for form in forms(rules) if all(is_exact(leaf, form) for leaf in leaves))
+    return next(exact, "text")
+
+
+def is_exact(column: Any, form: Form = "python") -> bool:
     """Return whether Python's (or pandas') types hold every time in a flat column exactly."""
-    if in_pandas and _is_for_pandas(column.type) and column.type.unit == "ns":
-        return True
+    if form == "pandas" and not find_spec("pandas"):
+        return False
+    if form == "pandas" and has_pandas_nanoseconds(column.type):
+        return bool(pyarrow.compute.min(column.view("int64")).as_py() != _NOT_A_TIME)
     try:
         plain = column.cast(_python_type(column.type))
         ends = pyarrow.compute.min_max(plain.view(f"int{plain.type.bit_width}"))
@@ -103,23 +118,21 @@ def is_known_zone(zone: str) -> bool:
     return True
 
 
-def values(column: Any, *, times_as_text: bool = False, in_pandas: bool = False) -> list[Any]:
-    """Convert a column to Python objects.
-
-    Times become strings with `times_as_text`. With `in_pandas`, timestamps and durations
-    become pandas objects.
-    """
-    if types.is_date32(column.type) and not times_as_text:
+def values(column: Any, form: Form = "python") -> list[Any]:
+    """Convert a column to Python objects."""
+    if types.is_date32(column.type) and form != "text":
         return _dates(column)
     if not has_times(column.type):
         return column.to_pylist()  # type: ignore[no-any-return]
-    if times_as_text and types.is_temporal(column.type):
+    if form == "text" and types.is_temporal(column.type):
         counts = column.cast(f"int{column.type.bit_width}").to_pylist()
         text = functools.partial(_text_of_count, column.type)
         return [None if count is None else text(count) for count in counts]
-    if times_as_text:
+    if form == "text":
         return [_value(scalar, _text) for scalar in column]
-    if in_pandas:
+    if form == "pandas" and has_pandas_nanoseconds(column.type):
+        return column.to_pylist()  # type: ignore[no-any-return]
+    if form == "pandas":
         return [_value(scalar, _pandas_time) for scalar in column]
     if types.is_temporal(column.type):
         column = column.cast(_python_type(column.type))
@@ -182,6 +195,11 @@ def _is_for_pandas(kind: Any) -> bool:
     return bool(types.is_timestamp(kind) or types.is_duration(kind))
 
 
+def has_pandas_nanoseconds(kind: Any) -> bool:
+    """Return whether a type has nanoseconds, and pandas has a class for its values."""
+    return _is_for_pandas(kind) and kind.unit == "ns"
+
+
 def _pandas_time(scalar: Any) -> Any:
     if not _is_for_pandas(scalar.type):
         return _time(scalar)
@@ -210,31 +228,11 @@ def has_texts(column: Any, texts: Sequence[Any]) -> bool:
     Trailing zeros in fractions are ignored, because the strings may come from a file with a
     coarser unit.
     """
-    formatted = values(column, times_as_text=True)
+    formatted = values(column, "text")
     return formatted == texts or all(
         actual is None or _ZEROS.sub("", actual) == _ZEROS.sub("", expected)
         for actual, expected in zip(formatted, texts)
     )
-
-
-def is_text_of(text: str, kind: Any) -> bool:
-    """Return whether `values` may have made this string from a time of the type `kind`."""
-    try:
-        return _text_of_count(kind, parse_time(text, kind)) == text
-    except ValueError:
-        return False
-
-
-def has_ordered_texts(kind: Any) -> bool:
-    """Return whether the strings of a time type always sort like their times.
-
-    Those of durations don't, nor do local times if the offset changes. Units other than
-    nanoseconds allow years that have a sign.
-    """
-    if getattr(kind, "unit", "") != "ns" or types.is_duration(kind):
-        return False
-    zone = getattr(kind, "tz", None)
-    return zone is None or not is_known_zone(zone) or _zone(zone).utcoffset(None) is not None
 
 
 def _text(scalar: Any) -> str:

@@ -15,6 +15,7 @@ import pyarrow
 from pyarrow import types
 
 from mapreduce.data.formats.arrow.row_tables import frame_of
+from mapreduce.data.formats.arrow.times import TimeRules
 
 _NULLABLE = [f"{kind}{bits}" for kind in ("Int", "UInt") for bits in (8, 16, 32, 64)] + ["Float64"]
 _EQUIVALENTS = {
@@ -27,18 +28,18 @@ _SELF_CONTAINED = {str, bool, date}
 """Types whose Arrow type does not depend on the other values in a column."""
 
 
-def frames_of(table: Any, sizes: Sequence[int], *, in_pandas: bool) -> Iterator[Any]:
+def frames_of(table: Any, sizes: Sequence[int], times: TimeRules) -> Iterator[Any]:
     """Split a table into data frames with the given numbers of rows, which must not be 0.
 
-    >>> frames = frames_of(pyarrow.table({"n": [1, 2, None]}), [1, 2], in_pandas=False)
+    >>> frames = frames_of(pyarrow.table({"n": [1, 2, None]}), [1, 2], TimeRules())
     >>> [frame.n.dtype.name for frame in frames]
     ['int64', 'Int64']
     """
     bounds = list(itertools.accumulate(sizes, initial=0))
     groups = list(itertools.starmap(slice, itertools.pairwise(bounds)))
     if len(groups) == 1 or any(map(types.is_nested, table.schema.types)):
-        return (frame_of(table[rows], in_pandas=in_pandas) for rows in groups)
-    whole = frame_of(table, in_pandas=in_pandas)
+        return (frame_of(table[rows], times) for rows in groups)
+    whole = frame_of(table, times)
     unsteady = [at for at, column in enumerate(table.columns) if _dtype_depends_on_rows(column)]
     if not unsteady:
         return (whole.iloc[rows].reset_index(drop=True) for rows in groups)

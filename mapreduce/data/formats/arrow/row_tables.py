@@ -16,7 +16,7 @@ import pyarrow
 from pyarrow import types
 
 from mapreduce.columns.exact_columns import NO_TYPE, Columns
-from mapreduce.columns.known_types import NO_TYPES, ColumnTypes, Hint
+from mapreduce.columns.known_types import NO_TYPES, ColumnTypes, Hint, unrepresentable_time
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.arrow import (
     assumed_types,
@@ -30,6 +30,7 @@ from mapreduce.data.formats.arrow.assumed_types import TYPED_IN_SQL, UNTYPED_IN_
 from mapreduce.data.formats.arrow.column_types import canonical, detected
 from mapreduce.data.formats.arrow.copies import copy_of
 from mapreduce.data.formats.arrow.tables import PAIRS, TablePairs
+from mapreduce.data.formats.arrow.times import DEFAULT_RULES, TimeRules
 from mapreduce.data.formats.arrow.travelling_types import (
     hint_for,
     hinted_array,
@@ -104,50 +105,45 @@ def _table(
     return pyarrow.Table.from_arrays(table.columns, schema=pyarrow.schema(marked))
 
 
-def rows_of(table: Any, *, in_pandas: bool = False) -> Iterator[tabular.Row]:
+def rows_of(table: Any, times: TimeRules = DEFAULT_RULES) -> Iterator[tabular.Row]:
     """Yield the rows of an Arrow table as dicts.
 
-    A column of times becomes strings if Python's types (with `in_pandas`, pandas' types)
-    can't represent all its values.
+    A column of times becomes strings if Python can't represent a value; `hint_of` records that.
 
     >>> list(rows_of(table_of([{"id": 7}, {"id": 8, "name": "bo"}])))
     [{'id': 7, 'name': None}, {'id': 8, 'name': 'bo'}]
     """
     names = table.column_names
-    texts = _text_columns(table, in_pandas)
+    forms = _time_forms(table, times)
     for batch in table_sizes.for_objects(table, PAIRS):
         named = zip(names, batch.columns)
-        for fields in zip(*(_values(name, col, name in texts, in_pandas) for name, col in named)):
+        for fields in zip(*(_values(name, col, forms.get(name, "python")) for name, col in named)):
             yield dict(zip(names, fields))
 
 
-def _values(name: str, column: Any, as_text: bool, in_pandas: bool) -> list[Any]:
+def _values(name: str, column: Any, form: columns.Form) -> list[Any]:
     try:
-        return columns.values(column, times_as_text=as_text, in_pandas=in_pandas)
+        return columns.values(column, form)
     except column_casts.UNFIT as error:
         raise JobError(
             f"the values of {name!r} can't become Python objects: {error}; cast the column"
         ) from None
 
 
-def _text_columns(table: Any, in_pandas: bool) -> set[str]:
+def _time_forms(table: Any, times: TimeRules) -> dict[str, columns.Form]:
     timed = (at for at, kind in enumerate(table.schema.types) if columns.has_times(kind))
     names = table.column_names
-    return {names[at] for at in timed if _needs_texts(table.column(at).chunks, in_pandas)}
+    return {names[at]: columns.form_of(table.column(at).chunks, times) for at in timed}
 
 
-def _needs_texts(chunks: Iterable[Any], in_pandas: bool) -> bool:
-    leaves = (leaf for chunk in chunks for leaf in columns.times_in(chunk))
-    return not all(columns.is_exact(leaf, in_pandas=in_pandas) for leaf in leaves)
-
-
-def hint_of(table: Any, *, in_pandas: bool = False) -> Hint:
+def hint_of(table: Any, times: TimeRules = DEFAULT_RULES) -> Hint:
     """Return the hint that restores a table's column types after it has become rows."""
     if assumed := assumed_types.fields_in(table):
-        hint = hint_of(assumed_types.untyped(table), in_pandas=in_pandas)
+        hint = hint_of(assumed_types.untyped(table), times)
         return replace(hint, assumed=hint_for(assumed.values()).schema)
     schema = table.schema.remove_metadata()  # pyarrow 17 can't hash that
-    hint = _hint_for(schema, frozenset(_text_columns(table, in_pandas)))
+    texts = (name for name, form in _time_forms(table, times).items() if form == "text")
+    hint = _hint_for(schema, frozenset(texts))
     orders = categories.listings_in(table)
     return replace(hint, orders=orders) if orders else hint
 
@@ -189,12 +185,12 @@ def _fitting(name: object) -> Iterator[None]:
 # From tables --------------------------------------------------------------------------------------
 
 
-def arrays_of(table: Any, *, in_pandas: bool = False) -> dict[str, Any]:
+def arrays_of(table: Any, times: TimeRules = DEFAULT_RULES) -> dict[str, Any]:
     """Convert a table to a dict of NumPy arrays."""
-    return {name: _array(table[name].combine_chunks(), in_pandas) for name in table.column_names}
+    return {name: _array(name, table[name].combine_chunks(), times) for name in table.column_names}
 
 
-def _array(column: Any, in_pandas: bool = False) -> Any:
+def _array(name: str, column: Any, times: TimeRules) -> Any:
     """Convert a column to a writable NumPy array.
 
     Lists of equal length become an extra dimension. Missing numbers are masked, and values
@@ -216,21 +212,22 @@ def _array(column: Any, in_pandas: bool = False) -> Any:
         masked = import_module("numpy.ma").array(_copy(filled), mask=_copy(column.is_null()))
         return masked.reshape(shape)
     has_zone = getattr(column.type, "tz", None)
-    array = _objects(column, in_pandas) if has_zone or _is_lossy_in_numpy(column) else _copy(column)
-    return array.reshape(shape)
+    if has_zone or _is_lossy_in_numpy(column):
+        return _objects(name, column, times).reshape(shape)
+    return _copy(column).reshape(shape)
 
 
-def frame_of(table: Any, *, in_pandas: bool = False) -> Any:
+def frame_of(table: Any, times: TimeRules = DEFAULT_RULES) -> Any:
     """Convert a table to a pandas data frame without rounding any integer to a float."""
     pandas = import_module("pandas")
     frame = table.to_pandas()
     for name in frame.columns.intersection(table.column_names):
         column = table[name].combine_chunks()
         if types.is_integer(column.type) and column.null_count:
-            masked = _array(column)
+            masked = _array(name, column, times)
             frame[name] = pandas.arrays.IntegerArray(masked.data, masked.mask)
         elif _is_lossy_in_numpy(column):
-            frame[name] = pandas.Series(_objects(column, in_pandas), frame.index, dtype=object)
+            frame[name] = pandas.Series(_objects(name, column, times), frame.index, dtype=object)
     return frame
 
 
@@ -259,16 +256,17 @@ def _copy(column: Any) -> Any:
     return column.to_numpy(zero_copy_only=False, writable=True)
 
 
-def _objects(column: Any, in_pandas: bool) -> Any:
-    as_text = _needs_texts([column], in_pandas)
-    values = columns.values(column, times_as_text=as_text, in_pandas=in_pandas)
-    return import_module("numpy").fromiter(values, object, len(column))
+def _objects(name: str, column: Any, times: TimeRules) -> Any:
+    form = columns.form_of([column], times)
+    if form == "text" and not times.are_old:
+        raise unrepresentable_time(name)
+    return import_module("numpy").fromiter(columns.values(column, form), object, len(column))
 
 
 # To tables ---------------------------------------------------------------------------------------
 
 
-def as_table(value: Any, like: Any = None) -> Any:
+def as_table(value: Any, like: Any = None, times: TimeRules = DEFAULT_RULES) -> Any:
     """Copy a table, a data frame or a dict of columns into an Arrow table.
 
     A column of Python objects takes the type of the same column in the table `like`, if it fits.
@@ -287,7 +285,7 @@ def as_table(value: Any, like: Any = None) -> Any:
 
     def of_objects(name: str, objects: list[Any]) -> Any:
         has_namesake = like is not None and name in like.column_names
-        hint = hint_of(like.select([name])) if has_namesake else Hint()
+        hint = hint_of(like.select([name]), times) if has_namesake else Hint()
         column = hinted_array(hint, name, objects)
         # A data frame would use a categorical dtype if the column were still ordered.
         return column if is_frame else in_order(hint, name, column)

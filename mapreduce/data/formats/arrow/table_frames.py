@@ -85,7 +85,7 @@ def _keys(table: Any) -> Iterable[Any]:
     if not table.num_columns:
         return range(table.num_rows)
     first = table.column(0)
-    return columns.values(first, times_as_text=columns.has_times(first.type))
+    return columns.values(first, "text")
 
 
 def with_plain_types(table: Any) -> Iterable[Pair]:

@@ -12,6 +12,7 @@ are in its range. As numbers, times are nanoseconds and dates are days since the
 
 import re
 from datetime import datetime, timedelta
+from typing import NamedTuple
 
 SECOND = 10**9
 DAY = 24 * 60 * 60 * SECOND
@@ -25,6 +26,18 @@ _MOMENT = re.compile(
     rf"{_FRACTION}(?P<offset>Z|[+-][\d:]+)?"
 )
 _DURATION = re.compile(rf"(?P<sign>-?)PT(?P<seconds>\d+){_FRACTION}S")
+
+
+class TimeRules(NamedTuple):
+    """How a job converts columns of times to Python objects."""
+
+    in_pandas: bool = False
+    """True if all timestamps and durations become pandas objects, as with times="pandas"."""
+    are_old: bool = False
+    """True below plan version 6, where nanoseconds become strings unless `in_pandas` is set."""
+
+
+DEFAULT_RULES = TimeRules()
 
 
 def date_text(days: int) -> str:

@@ -7,8 +7,8 @@ It needs pyarrow, which is in the extra "parquet". Read `reading.py` or `writing
               others if there are several. columns=name,name,... reads only these columns, in this
               order. The whole file is read into memory by one map task; with split=yes several
               tasks read its row groups one after the other. Times have Python's types if these
-              represent all values of a column exactly, otherwise they are strings; with times=text
-              they are always strings, and with times=pandas timestamps and durations have pandas'
+              represent all values of a column exactly, otherwise those of pandas; with times=text
+              they are strings, and with times=pandas timestamps and durations always have pandas'
               types. Folders such as year=2024 add columns (`hive`).
     written:  the columns `key` and `value`. columns=name,name,... sets other names. With more than
               two columns the value is a list, tuple or dict with the fields after the key. With

@@ -1,17 +1,18 @@
 """Reads Parquet files. `mapreduce.data.formats.parquet` describes the format."""
 
 import functools
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar, Literal, NamedTuple
 
 from mapreduce.api import Pair
-from mapreduce.columns.known_types import NO_TYPES
+from mapreduce.columns.known_types import ColumnTypes, Hint
 from mapreduce.data import columnar
 from mapreduce.data.batching import fitting
 from mapreduce.data.columnar.tables import NeedsRows, Same
 from mapreduce.data.dicts import dicts_of
 from mapreduce.data.formats import hive
+from mapreduce.data.formats.arrow.times import TimeRules
 from mapreduce.data.formats.contract import Batch, ReadFormat, TableBatch, as_pair, check_pyarrow
 from mapreduce.data.formats.parquet.opening import explained, group_ranges, groups_in, source_of
 from mapreduce.data.formats.separators import check_key_fields
@@ -72,7 +73,7 @@ class ReadParquet(ReadFormat):
         """
         import mapreduce.data.formats.parquet.encoded_strings as encoded_strings
         from mapreduce.data.formats.arrow import periods
-        from mapreduce.data.formats.parquet.times import check_zones, text_columns
+        from mapreduce.data.formats.parquet.times import check_zones, inexact_columns, text_columns
 
         file, selection, reopen = self._opened(part, reader, wanted, as_tables=False)
         if file.metadata.num_rows and not any(groups_in(file, part)):
@@ -90,9 +91,15 @@ class ReadParquet(ReadFormat):
         if self.times != "text":
             check_zones(part.path, file, selection.stored)
         with explained(part):
-            texts = text_columns(file, self.times, selection.stored)
-            types = self._file_types(file, selection, texts)
-        known = NO_TYPES if self.pairs else types.known()
+            if self.times == "text":
+                forms = text_columns(file, selection.stored)
+            else:
+                rules = TimeRules(self.times == "pandas", part.predates_version_6)
+                forms = inexact_columns(file, rules, selection.stored)
+            types = self._file_types(file, selection, {n for n in forms if forms[n] == "text"})
+        known = types.known()
+        if self.pairs:
+            known = ColumnTypes([Hint(texts=known.time_strings)])
         if known and not file.metadata.num_rows:
             yield Batch([]).with_types(known)
         as_tables = wanted.as_tables and not self.pairs
@@ -105,12 +112,12 @@ class ReadParquet(ReadFormat):
                     decode = functools.partial(encoded_strings.decode_long, chosen=keys)
             wanted = wanted._replace(encoded=tuple(keys))
         for rows, batch in _batches(file, part, selection, as_tables=as_tables, decode=decode):
-            own_types = types.known(batch) if known else NO_TYPES
+            own_types = types.known(batch) if known and not self.pairs else known
             if as_tables:
-                for records in self._items(part, batch, texts, rows, wanted):
+                for records in self._items(part, batch, forms, rows, wanted):
                     yield records.with_types(own_types)
             else:
-                yield self._records(part, batch, texts, rows).with_types(own_types)
+                yield self._records(part, batch, forms, rows).with_types(own_types)
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[Batch]:
         """Read a slice as Arrow tables, limited to the option `columns` if that is set."""
@@ -189,33 +196,33 @@ class ReadParquet(ReadFormat):
             return file, selection._replace(in_utc=in_utc(file)), open_file
 
     def _items(
-        self, part: Slice, batch: Any, texts: set[str], rows: range, wanted: Wanted
+        self, part: Slice, batch: Any, forms: Mapping[str, Any], rows: range, wanted: Wanted
     ) -> Iterator[Batch]:
         """Convert a record batch to one `ItemBatch` if possible, or else to batches of rows."""
         from mapreduce.data.formats.arrow.table_sizes import object_bytes
 
         try:
-            if texts:
-                raise columnar.arrays.has_time_strings(min(texts))
+            if forms:
+                raise columnar.arrays.has_inexact_times(min(forms))
             in_pandas = self.times == "pandas"
             table = columnar.arrays.rows_in(batch, in_pandas=in_pandas, encoded=wanted.encoded)
         except NeedsRows as reason:
             wanted.note(reason.args)
             size = min(BATCH_ROWS, fitting(len(rows), object_bytes(batch)))
             slices = (slice(start, start + size) for start in range(0, len(rows), size))
-            return (self._records(part, batch[some], texts, rows[some]) for some in slices)
+            return (self._records(part, batch[some], forms, rows[some]) for some in slices)
         return iter([ItemBatch(table.with_layout((Same(None), table.layout)), rows.__iter__)])
 
-    def _records(self, part: Slice, batch: Any, texts: set[str], rows: range) -> Batch:
+    def _records(self, part: Slice, batch: Any, forms: Mapping[str, Any], rows: range) -> Batch:
         try:
             if self.pairs:
                 return Batch(
                     _as_pairs(
-                        part, _rows(batch, texts, self.times), batch.num_columns, self.key_fields
+                        part, _rows(batch, forms, self.times), batch.num_columns, self.key_fields
                     )
                 )
             as_dicts = functools.partial(dicts_of, _unique_names(part, batch))
-            return Batch(_rows(batch, texts, self.times), rows.__iter__, as_dicts)
+            return Batch(_rows(batch, forms, self.times), rows.__iter__, as_dicts)
         except BadRecord:
             raise
         except (ValueError, KeyError, OverflowError, NotImplementedError) as error:
@@ -336,13 +343,13 @@ def _table_rows(row_group: Any) -> int:
     return min(TABLE_ROWS, fitting(row_group.num_rows, row_group.total_byte_size, TABLE_BYTES))
 
 
-def _rows(batch: Any, texts: set[str], times: str) -> list[Any]:
-    """Convert a record batch to tuples. Times in the columns `texts` become strings."""
+def _rows(batch: Any, forms: Mapping[str, Any], times: str) -> list[Any]:
+    """Convert a record batch to tuples. `forms` lists the columns with unusual times."""
     from mapreduce.data.formats.arrow.columns import values
 
     named = zip(batch.schema.names, batch.columns)
-    in_pandas = times == "pandas"
-    columns = [values(col, times_as_text=name in texts, in_pandas=in_pandas) for name, col in named]
+    usual = "pandas" if times == "pandas" else "python"
+    columns = [values(column, forms.get(name, usual)) for name, column in named]
     return list(zip(*columns)) if columns else [()] * batch.num_rows
 
 

@@ -6,15 +6,18 @@ footer suffice. Otherwise the undecided columns are scanned, until an inexact va
 """
 
 import functools
-from collections.abc import Callable, Iterator, Sequence
+import itertools
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import pyarrow
 
 from mapreduce.data.formats.arrow import columns, naive_utc
+from mapreduce.data.formats.arrow.times import TimeRules
 from mapreduce.errors import BadRecord
 
 SCAN_ROWS = 1 << 16
+Forms = Mapping[str, columns.Form]
 
 
 class _Leaf(NamedTuple):
@@ -27,14 +30,26 @@ class _Leaf(NamedTuple):
     is_int96: bool
 
 
-def text_columns(file: Any, times: str, chosen: Sequence[str] | None) -> set[str]:
-    """Return which of the `chosen` columns (None for all) have their times read as strings."""
-    leaves = _leaves(file, chosen)
-    if times == "text":
-        return {leaf.column for leaf in leaves}
-    is_exact = functools.partial(columns.is_exact, in_pandas=times == "pandas")
+def inexact_columns(file: Any, rules: TimeRules, chosen: Sequence[str] | None) -> Forms:
+    """Return the form of each `chosen` column (None for all) that can't have the usual types."""
+    forms: dict[str, columns.Form] = {}
+    for form, fallback in itertools.pairwise([*columns.forms(rules), "text"]):
+        chosen = sorted(_inexact(file, _leaves(file, chosen), form))
+        forms |= dict.fromkeys(chosen, fallback)
+    return forms
+
+
+def text_columns(file: Any, chosen: Sequence[str] | None) -> Forms:
+    """Return the forms with which all times in the `chosen` columns are read as strings."""
+    return {leaf.column: "text" for leaf in _leaves(file, chosen)}
+
+
+def _inexact(file: Any, leaves: Sequence[_Leaf], form: columns.Form) -> set[str]:
+    is_exact = functools.partial(columns.is_exact, form=form)
     statistics = {leaf: _statistics(file, leaf) for leaf in leaves}
     inexact = {leaf.column for leaf in leaves if not is_exact(_all_ends(leaf, statistics[leaf]))}
+    if form == "pandas":  # pandas' types hold all nanoseconds, so no scan is needed for them
+        leaves = [leaf for leaf in leaves if not columns.has_pandas_nanoseconds(leaf.kind)]
     for group in range(file.num_row_groups):
         undecided = [
             leaf

@@ -205,11 +205,11 @@ def test_nan_matches_nothing_in_any_join(nan, broadcast):
     assert matches("anti") == {repr((nan, "a"))}
 
 
-def test_time_strings_that_sort_like_their_times_are_compared_silently(tmp_path, capsys):
+def test_times_with_nanoseconds_are_compared_silently(tmp_path, capsys):
     pyarrow.parquet.write_table(TABLE, tmp_path / "in.parquet")
     Dataset.read(tmp_path, format="parquet:times=text").sort("at").collect(**INLINE)
     Dataset.read(tmp_path).collect(**INLINE)
-    assert Dataset.read(tmp_path).max("at", **INLINE) == "1970-01-01T00:00:00.000000002"
+    assert Dataset.read(tmp_path).max("at", **INLINE).isoformat() == "1970-01-01T00:00:00.000000002"
     assert capsys.readouterr().err == ""
 
 

@@ -192,7 +192,7 @@ def test_explain_marks_switches_between_tables_and_rows(sales, capsys):
 @pytest.mark.parametrize(
     ("other", "reason"),
     [
-        (pa.array([1], pa.timestamp("ns")), "the column 'v' has times that become strings"),
+        (pa.array([1], pa.timestamp("ns")), "the column 'v' has times with nanoseconds"),
         (pa.array(np.ones(1, "float16")), "the column 'v' has the type halffloat"),
         (pa.array([0.5]), "tables disagree on the column 'v': double and int64"),
     ],

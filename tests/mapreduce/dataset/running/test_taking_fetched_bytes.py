@@ -12,6 +12,7 @@ import pyarrow
 import pyarrow.parquet
 import pytest
 from fsspec.implementations.memory import MemoryFile
+from pandas import Timestamp
 
 from mapreduce import Dataset
 from mapreduce.data.formats.parquet import reading
@@ -211,11 +212,10 @@ SETTLED: dict[str, tuple[Callable[[], Any], type, dict[str, Any]]] = {
     "microseconds": (lambda: micros({}), datetime, {}),
     "nested microseconds": (lambda: nested(micros({})), datetime, {}),
     "the year 9999": (lambda: micros({LAST: 253_402_300_799_000_000}), datetime, {}),
-    "a later year at the end": (lambda: micros({LAST: FAR}), str, {}),
-    "nanoseconds in the last maximum": (lambda: nanos({LAST: FAR + 1}), str, {}),
-    "nanoseconds in the last minimum": (lambda: nested(nanos({LAST: 1})), str, {}),
-    "nanoseconds in the second group": (lambda: nanos({ROWS + 5: MICROS[ROWS] + 1}), str, {}),
-    "no statistics": (lambda: nanos({5: 1}), str, {"write_statistics": False}),
+    "nanoseconds in the last maximum": (lambda: nanos({LAST: FAR + 1}), Timestamp, {}),
+    "nanoseconds in the last minimum": (lambda: nested(nanos({LAST: 1})), Timestamp, {}),
+    "nanoseconds in the second group": (lambda: nanos({ROWS + 5: MICROS[ROWS] + 1}), Timestamp, {}),
+    "no statistics": (lambda: nanos({5: 1}), Timestamp, {"write_statistics": False}),
     "one time in a group": (
         lambda: counts("timestamp[ns]", *(at // ROWS * 1000 for at in range(len(MICROS)))),
         datetime,
@@ -237,7 +237,7 @@ def test_timestamp_scan_stops_once_python_type_is_known(name: str, remote: Remot
 
 @pytest.mark.parametrize("options", [{}, INT96])
 @pytest.mark.parametrize("is_nested", [False, True])
-@pytest.mark.parametrize(("odd", "kind"), [(0, datetime), (1, str)])
+@pytest.mark.parametrize(("odd", "kind"), [(0, datetime), (1, Timestamp)])
 def test_scan_for_nanoseconds_fetches_only_the_timestamp_column(
     odd: int, kind: type, is_nested: bool, options: dict[str, Any], remote: Remote
 ) -> None:

@@ -11,6 +11,7 @@ import pytest
 
 from mapreduce import Dataset
 from mapreduce.data.formats.arrow import group_frames, row_tables
+from mapreduce.data.formats.arrow.times import TimeRules
 from mapreduce.errors import JobError
 
 pytestmark = pytest.mark.slow
@@ -88,7 +89,7 @@ def test_groups_with_missing_values_convert_to_pandas_as_if_alone(seed):
         return frame.assign(ratio=frame.small / 4, late=frame.small > 9, zero=frame.small * 0 / 0)
 
     table, expected = with_missing_values(seed), []
-    for k, frame in enumerate(group_frames.frames_of(table, [3] * 20, in_pandas=False)):
+    for k, frame in enumerate(group_frames.frames_of(table, [3] * 20, TimeRules())):
         alone = row_tables.frame_of(table.slice(3 * k, 3))
         pandas.testing.assert_frame_equal(frame, alone, check_exact=True)
         expected += row_tables.as_table(function(k, alone)).to_pylist()
@@ -98,7 +99,7 @@ def test_groups_with_missing_values_convert_to_pandas_as_if_alone(seed):
 
 
 def test_missing_values_do_not_prevent_batched_conversion_of_frames():
-    frames = group_frames.frames_of(with_missing_values(0), [3] * 20, in_pandas=False)
+    frames = group_frames.frames_of(with_missing_values(0), [3] * 20, TimeRules())
     first, *others = map(group_frames.kind_of, frames)
     assert others == [first] * 19
 

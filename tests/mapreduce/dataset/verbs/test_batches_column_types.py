@@ -15,9 +15,8 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from mapreduce import Dataset, Job, Mapper, Reducer, Step
+from mapreduce import Dataset, Job, Mapper, Reducer
 from mapreduce.errors import JobError, JobFailed
-from tests.support import lengths
 
 pytestmark = pytest.mark.slow
 
@@ -39,7 +38,7 @@ PASS_THROUGHS = {
     "file": through_a_file,
     "rows and file": lambda rows, folder: through_a_file(rows.map(dict), folder).filter(bool),
 }
-CALL_FUNCTIONS = "filter", "map", "rows and file"
+MAKE_OBJECTS = "filter", "map", "persist", "rows and file"
 
 
 def dataset_of(table):
@@ -140,8 +139,7 @@ def test_each_pandas_dtype_keeps_its_values_or_is_reported(way, tmp_path, capsys
     }
     frames = {name: column.to_frame() for name, column in kinds.items()}
     named = check(frames, PASS_THROUGHS[way], "pandas", pandas_content, tmp_path, capsys)
-    unordered = {"zone and nanoseconds", "timedelta ns"} if way in CALL_FUNCTIONS else set()
-    assert named == {"complex", "sparse", "cut", "period", "interval"} | unordered
+    assert named == {"complex", "sparse", "cut", "period", "interval"}
 
 
 @pytest.mark.max_cases(slow=3)
@@ -292,8 +290,8 @@ def test_each_arrow_type_keeps_its_values_or_is_reported(way, tmp_path, capsys):
     tables = {name: pa.table({name: column}) for name, column in arrow_types().items()}
     named = check(tables, PASS_THROUGHS[way], "arrow", arrow_content, tmp_path, capsys)
     reasons = ["_union<"]
-    if way in CALL_FUNCTIONS:  # the strings of these times don't sort like the times
-        reasons += "date32", "duration[ns]", "ns, tz=America/New_York"
+    if way in MAKE_OBJECTS:  # Python can't represent these values
+        reasons += "date32", "time64[ns]"
     assert all(any(reason in name for reason in reasons) for name in named)
 
 
@@ -424,257 +422,6 @@ def test_categories_become_plain_values_without_a_common_order():
     ]:
         column = batch_of(rows, "arrow")["risk"]
         assert (pa.types.is_dictionary(column.type), column.to_pylist()) == (False, values)
-
-
-# Timestamps with nanoseconds ---------------------------------------------------------------------
-
-
-def times(*counts):
-    return pa.table({"at": pa.array(counts, pa.timestamp("ns", "UTC")), "count": counts})
-
-
-def test_one_nanosecond_timestamp_turns_whole_batch_column_into_strings():
-    rows = dataset_of(times(*range(0, 5_000_000, 1000), 1)).collect(**INLINE)
-    assert {type(row["at"]) for row in rows} == {str}
-    assert type(dataset_of(times(1000)).collect(**INLINE)[0]["at"]) is datetime.datetime
-
-
-@pytest.mark.max_cases(slow=1)
-@lengths.each(source=["files", "named format", "batches", "lists", "persisted"])
-def test_sorting_mixed_precision_timestamps_needs_times_pandas(source, tmp_path, capsys):
-    tables = times(3001, 1001), times(4000, 2000)
-    for number, table in enumerate(tables):
-        pq.write_table(table, tmp_path / f"{number}.parquet")
-
-    def rows(**options):
-        if source in ("files", "named format"):
-            return Dataset.read(tmp_path, format=None if source == "files" else "parquet")
-        if source == "lists":
-            return Dataset.range(2).map_batches(lambda batch: tables[batch[0]])
-        both = dataset_of(tables[0]).union(dataset_of(tables[1]))
-        return both.persist(**INLINE, **options) if source == "persisted" else both
-
-    for mixed in rows(), rows().map(dict):
-        for shuffled in mixed.sort("at"), mixed.count_by("at"), mixed.distinct("at"):
-            with pytest.raises(JobFailed, match=r'zone and str\).*times="pandas"'):
-                shuffled.collect(**INLINE)
-    capsys.readouterr()
-    ordered = rows(times="pandas").sort("at")
-    found = ordered.collect(times="pandas", **INLINE)
-    assert [(type(row["at"]), row["at"].value) for row in found] == [
-        (pandas.Timestamp, count) for count in (1001, 2000, 3001, 4000)
-    ]
-    ordered.write(tmp_path / "_out.parquet", times="pandas", **INLINE)
-    assert pq.read_table(tmp_path / "_out.parquet") == times(1001, 2000, 3001, 4000)
-    assert capsys.readouterr().err == ""
-
-
-def test_nanosecond_timestamps_can_be_sorted_if_all_keys_have_one_type():
-    both = dataset_of(times(3001, 1001)).union(dataset_of(times(4000, 2000)))
-    strings = both.filter(lambda row: isinstance(row["at"], str))
-    assert [row["at"][25:29] for row in strings.sort("at").collect(**INLINE)] == ["1001", "3001"]
-    converted = both.map(lambda row: {"at": pandas.Timestamp(row["at"]).microsecond})
-    assert [row["at"] for row in converted.sort("at").collect(**INLINE)] == [1, 2, 3, 4]
-
-
-KEYED_BY_TIME = {
-    "sort": lambda rows: rows.sort(lambda row: row["at"]),
-    "distinct": lambda rows: rows.distinct(),
-    "count_by": lambda rows: rows.count_by(lambda row: (1, row["at"])),
-    "pairs": lambda rows: rows.map(lambda row: (row["at"], 1)).reduce_by_key("sum"),
-    "count_distinct": lambda rows: rows.aggregate("count", n=("at", "count_distinct")),
-    "join": lambda rows: rows.join(rows.drop("count"), on="at", broadcast=False),
-}
-
-
-@pytest.mark.max_cases(slow=2)
-@lengths.each(operation=list(KEYED_BY_TIME))
-def test_keys_with_times_of_which_only_some_became_strings_are_refused(operation, tmp_path):
-    for number, table in enumerate([times(4000, 2000), times(3001, 2000)]):
-        pq.write_table(table, tmp_path / f"{number}.parquet")
-    in_two_tasks = Dataset.read(tmp_path / "0.parquet").union(Dataset.read(tmp_path / "1.parquet"))
-    for rows in Dataset.read(tmp_path), in_two_tasks:
-        keyed = KEYED_BY_TIME[operation](rows)
-        with pytest.raises(JobFailed, match=r"type of 'at'.*times=\"pandas\""):
-            keyed.collect(**INLINE)
-        assert keyed.count(times="pandas", **INLINE) == {"sort": 4, "join": 6}.get(operation, 3)
-
-
-def test_keys_without_time_strings_are_not_refused(capsys):
-    both = dataset_of(times(3001, 2000)).union(dataset_of(times(4000, 2000)))
-    assert both.count_by(lambda row: str(row["count"])).count(**INLINE) == 3
-    assert both.distinct(lambda row: str(row["at"])[:10]).count(**INLINE) == 1
-    assert capsys.readouterr().err == ""
-
-
-@pytest.mark.max_cases(slow=1)
-@pytest.mark.parametrize(
-    ("kind", "counts"),
-    [
-        (pa.duration("ns"), [9 * 10**9 + 1, 10**10]),
-        # The clocks are set back between these times, from 01:30 to 01:10.
-        (pa.timestamp("ns", NEW_YORK.key), [1_730_611_800 * 10**9 + 1, 1_730_614_200 * 10**9]),
-    ],
-)
-def test_time_strings_that_sort_unlike_their_times_cannot_be_ordered(kind, counts):
-    rows = dataset_of(pa.table({"at": pa.array(counts, kind), "n": [1, 2]}))
-    latest = rows.aggregate("n", last=("at", "max"))
-    for ordered in rows.sort("at"), rows.sort(lambda row: row["at"]), rows.top(1, "at"), latest:
-        with pytest.raises(JobError, match=r"column 'at' as strings.*times=\"pandas\""):
-            ordered.collect(**INLINE)
-    assert rows.top(1, "at").collect(times="pandas", **INLINE)[0]["n"] == 2
-    assert rows.aggregate("at", last=("n", "max")).count(**INLINE) == 2
-
-
-DURATIONS = pa.table({"Took": pa.array([9 * 10**9 + 1, 10**10], pa.duration("ns")), "n": [1, 2]})
-
-
-async def awaited_copy(row):
-    return row
-
-
-MAY_COMPARE = {
-    "top": lambda rows: rows.top(1, lambda row: row["Took"]),
-    "map": lambda rows: rows.map(lambda row: (1, row["Took"])).reduce_by_key(max),
-    "filter without results": lambda rows: rows.filter(lambda row: row["Took"] == 0),
-    "async": lambda rows: rows.map(awaited_copy),
-    "lists": lambda rows: rows.map_batches(list),
-    "groups": lambda rows: rows.map_groups(lambda _, group: list(group), by="n"),
-    "join": lambda rows: Dataset.from_items([{"n": 1}]).join(rows, on="n").map(dict),
-}
-
-
-@pytest.mark.max_cases(slow=2)
-@pytest.mark.parametrize("operation", MAY_COMPARE)
-def test_time_strings_that_sort_unlike_their_times_reach_no_function(operation, tmp_path):
-    pq.write_table(DURATIONS.slice(1), tmp_path / "0.parquet")  # this file has no nanoseconds
-    pq.write_table(DURATIONS, tmp_path / "1.parquet")
-    for rows in Dataset.read(tmp_path), dataset_of(DURATIONS):
-        compared = MAY_COMPARE[operation](rows)
-        with pytest.raises(JobError, match=r"column 'Took' as strings.*times=\"pandas\""):
-            compared.collect(**INLINE)
-        compared.collect(times="pandas", **INLINE)
-
-
-def test_time_strings_that_sort_unlike_their_times_reach_no_job(tmp_path):
-    pq.write_table(DURATIONS, path := tmp_path / "took.parquet")
-
-    def longest(input_format):
-        code = {"mapper": lambda row: [(1, row["Took"])], "reducer": max}
-        return dict(Job("longest", input_format=input_format, **code).run(path, **INLINE))[1]
-
-    with pytest.raises(JobError, match=r"column 'Took' as strings.*times=pandas"):
-        longest("parquet")
-    assert longest("parquet:times=pandas") == datetime.timedelta(seconds=10)
-    assert longest("parquet:times=text") == "PT9.000000001S"
-    for steps in [Step(reducer=max)], [Step(reducers=0), Step(mapper=lambda row: [(1, row)])]:
-        with pytest.raises(JobError, match="column 'Took' as strings"):
-            Job("later", input_format="parquet", steps=steps).run(path, **INLINE)
-    with pytest.raises(JobError, match="column 'Took' as strings"):
-        Job("pickled", input_format="parquet").run(path, **INLINE)
-    copy = Job("copy", input_format="parquet", output_format="parquet:keys=no")
-    copy.run(path, output=tmp_path / "copy", **INLINE)
-    assert pq.read_table(tmp_path / "copy")["Took"] == DURATIONS["Took"]
-
-
-@pytest.mark.max_cases(slow=2)
-@pytest.mark.parametrize(
-    "kind", [pa.duration("ns"), pa.timestamp("ns"), pa.timestamp("ns", NEW_YORK.key)]
-)
-def test_to_pandas_restores_times_with_nanoseconds(kind, tmp_path):
-    table = pa.table({"at": pa.array([10**10, None, 9 * 10**9 + 1], kind), "n": [1, 2, 3]})
-    pq.write_table(table.slice(0, 1), tmp_path / "0.parquet")  # this file has no nanoseconds
-    pq.write_table(table.slice(1), tmp_path / "1.parquet")
-    for rows in Dataset.read(tmp_path), dataset_of(table):
-        for source in rows, rows.sort("n"), rows.persist(**INLINE):
-            pandas.testing.assert_frame_equal(source.to_pandas(**INLINE), table.to_pandas())
-    strings = Dataset.read(tmp_path, format="parquet:times=text").to_pandas(**INLINE)
-    assert isinstance(strings["at"][0], str)
-
-
-def test_to_pandas_keeps_other_values_in_a_former_time_column():
-    rows = dataset_of(times(1001, 2001))
-    for values in ["late", "early"], [1, "one"]:
-        changed = rows.map(lambda row, values=values: {"at": values[row["at"][25] == "2"]})
-        assert list(changed.to_pandas(**INLINE)["at"]) == values
-
-
-def rounded(rows):
-    return rows.map_batches(lambda df: df.assign(Took=df["Took"].dt.round("us")), format="pandas")
-
-
-def test_unordered_time_strings_can_be_copied_dropped_or_converted(tmp_path):
-    for rows in stored(tmp_path, **dict(zip(["Took", "n"], DURATIONS))), dataset_of(DURATIONS):
-        assert rows.sort("n").to_arrow(**INLINE) == DURATIONS
-        for harmless in (
-            rows.drop("Took"),
-            rows.select("n"),
-            rows.with_columns({"Took": "n"}),
-            rows.count_by("n"),
-            rows.aggregate("n", Took=("Took", "count")),
-            rows.map_groups(lambda _, frame: frame[["n"]], by="n", format="pandas"),
-            rounded(rows),
-            rounded(rows.sort("n")),
-            Dataset.from_items([{"n": 1}, {"n": 2}]).join(rows, "semi", on="n"),
-            Dataset.read(tmp_path, format="parquet:times=text"),
-        ):
-            assert len(harmless.map(str).collect(**INLINE)) == 2
-
-
-def test_sql_refuses_to_cut_off_the_nanoseconds_of_durations(tmp_path):
-    rows = stored(tmp_path, **dict(zip(["Took", "n"], DURATIONS)))
-    longer = "took > interval 9 seconds"
-    for source, form in (rows, "exact"), (rows, "pandas"), (rows.map(dict), "pandas"):
-        with pytest.raises(JobError, match=r"took has a duration with nano.*df\['Took'\]"):
-            source.filter(longer).count(times=form, **INLINE)
-        assert source.filter("took is not null and n > 1").count(times=form, **INLINE) == 1
-    assert rounded(rows).filter(longer).count(**INLINE) == 1
-
-
-def test_sql_suggests_no_rounding_for_a_nested_duration():
-    nested = dataset_of(pa.table({"trip": DURATIONS.to_struct_array()}))
-    with pytest.raises(JobError, match=r"trip.took has a duration.*to the action") as caught:
-        nested.filter("trip.took > interval 9 seconds").count(**INLINE)
-    assert "round(" not in str(caught.value)
-
-
-def test_sql_refuses_to_round_the_difference_of_times_with_nanoseconds(tmp_path):
-    kind = pa.timestamp("ns")
-    rows = stored(tmp_path, a=pa.array([1000], kind), b=pa.array([2500], kind))
-    for form in "exact", "pandas":
-        with pytest.raises(JobError, match=r"epoch_ns\(b\) - epoch_ns\(a\)"):
-            rows.with_columns({"took": "b - a"}).collect(times=form, **INLINE)
-    for condition in (
-        "epoch_ns(b) - epoch_ns(a) = 1500",
-        "b::timestamp - a::timestamp > interval 0 days",
-        "a - a = interval 0 days",
-        "b - interval 1 day < a",
-    ):
-        assert rows.filter(condition).count(**INLINE) == 1
-
-
-def test_join_of_time_strings_with_times_suggests_times_pandas():
-    joined = dataset_of(times(0, 1)).join(Dataset.from_items([{"at": MOMENT}]), on="at")
-    with pytest.raises(JobFailed, match=r'never match.*times="pandas"'):
-        joined.collect(**INLINE)
-
-
-def test_error_comparing_mixed_precision_timestamps_suggests_times_pandas():
-    with pytest.raises(TypeError, match='times="pandas"'):
-        dataset_of(times(1)).union(dataset_of(times(1000))).max("at", **INLINE)
-
-
-def test_nanosecond_times_are_written_exactly_as_json(tmp_path):
-    table = times(1).append_column("took", pa.array([1], pa.duration("ns")))
-    [row] = dataset_of(table).write(tmp_path / "out.jsonl", times="pandas", **INLINE)
-    assert pandas.Timestamp(row["at"]).value == pandas.Timedelta(row["took"]).value == 1
-
-
-def test_times_option_applies_to_numpy_batches_and_refuses_unknown_value():
-    [batch] = dataset_of(times(1)).iter_batches(format="numpy", times="pandas", **INLINE)
-    assert list(batch["at"]) == [pandas.Timestamp(1, tz="UTC")]
-    with pytest.raises(JobError, match="pandas"):
-        dataset_of(times(1)).collect(times="numpy", **INLINE)
 
 
 # Empty dicts, and data frames passed as items ----------------------------------------------------

@@ -79,7 +79,7 @@ def test_sql_result_has_the_expected_python_type(text, expected):
         ("n::hugeint << 70", "out of range"),
         ("interval (n) year", "use date_diff("),
         ("n::bit", "cast the result"),
-        ("make_timestamp_ns(n)", "::timestamp or ::text"),
+        ("make_date(10000, 1, n::int)", "cast it with ::text"),
         ("a", "'a' and 'A' differ only in case"),
         ("who.b", "'b' and 'B' differ only in case"),
         ("len(mixed)", "'mixed' has no type in SQL"),

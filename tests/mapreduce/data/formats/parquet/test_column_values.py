@@ -11,6 +11,7 @@ import pyarrow.parquet
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from pandas import Timedelta, Timestamp
 
 from mapreduce.data.formats.parquet import reading, times, writing
 from mapreduce.errors import BadRecord
@@ -30,12 +31,13 @@ def values(content: bytes, options: str = "") -> list[Any]:
         (counts("timestamp[ns]", 1_000, None), [datetime(1970, 1, 1, 0, 0, 0, 1), None]),
         (
             counts("timestamp[ns]", 1_000, None, -1),
-            ["1970-01-01T00:00:00.000001000", None, "1969-12-31T23:59:59.999999999"],
+            [Timestamp(1_000), None, Timestamp(-1)],
         ),
         (counts("time64[ns]", 3_600 * 10**9), [time(1)]),
         (counts("time64[ns]", 3_600 * 10**9 + 1), ["01:00:00.000000001"]),
         (counts("duration[ns]", 5_000), [timedelta(microseconds=5)]),
-        (counts("duration[ns]", 5, -1), ["PT0.000000005S", "-PT0.000000001S"]),
+        (counts("duration[ns]", 5, -1), [Timedelta(5), Timedelta(-1)]),
+        (counts("duration[ns]", -(2**63)), ["-PT9223372036.854775808S"]),
         (counts("duration[s]", 2**62), [f"PT{2**62}S"]),
         (counts("date32", 0, 2_932_896), [date(1970, 1, 1), date.max]),
         (counts("date32", 0, 2_932_897), ["1970-01-01", "+10000-01-01"]),
@@ -44,12 +46,12 @@ def values(content: bytes, options: str = "") -> list[Any]:
         (counts("timestamp[us]", None), [None]),
     ],
 )
-def test_time_column_becomes_strings_if_python_cannot_represent_a_value(
+def test_time_column_has_the_first_of_python_pandas_and_strings_that_is_exact(
     column: Any, wanted: list[Any]
 ) -> None:
     found = values(file_of(column))
     assert found == wanted
-    assert list(map(type, found)) == list(map(type, wanted))  # not pandas Timestamps
+    assert list(map(type, found)) == list(map(type, wanted))
 
 
 def test_times_text_option_reads_all_times_as_strings() -> None:
@@ -65,7 +67,7 @@ def test_timestamps_with_a_zone_are_read_in_that_zone() -> None:
     [found] = values(file_of(pyarrow.array([moment])))
     assert (found, found.utcoffset()) == (moment, timedelta(hours=2))
     exact = pyarrow.array([1_719_828_000_000_000_001]).view(pyarrow.timestamp("ns", str(BERLIN)))
-    assert values(file_of(exact)) == ["2024-07-01T12:00:00.000000001+02:00"]
+    assert values(file_of(exact)) == [Timestamp("2024-07-01 12:00:00.000000001", tz=BERLIN)]
 
 
 @pytest.mark.parametrize("unit", ["us", "ns"])
@@ -82,13 +84,13 @@ def test_unknown_time_zone_is_an_error_unless_times_are_read_as_text(unit: str) 
     assert text.endswith("+00:00")
 
 
-def test_nanosecond_value_in_a_later_batch_makes_the_whole_column_strings(
+def test_nanosecond_value_in_a_later_batch_gives_the_whole_column_pandas_types(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(reading, "BATCH_ROWS", 10)
     monkeypatch.setattr(times, "SCAN_ROWS", 25)
     found = values(file_of(counts("timestamp[ns]", *[0] * 99, 1)))
-    assert set(map(type, found)) == {str}
+    assert set(map(type, found)) == {Timestamp}
 
 
 @pytest.mark.parametrize("has_statistics", [True, False])
@@ -103,10 +105,9 @@ def test_out_of_range_date_in_a_later_row_group_makes_the_column_strings(
 
 
 @pytest.mark.parametrize("nanosecond", [0, 1])
-def test_nested_timestamps_become_strings_only_if_they_have_nanoseconds(nanosecond: int) -> None:
+def test_nested_timestamps_have_pandas_types_only_if_they_have_nanoseconds(nanosecond: int) -> None:
     kind = pyarrow.timestamp("ns")
-    text = f"1970-01-01T00:00:00.00000000{nanosecond}"
-    wanted = text if nanosecond else datetime(1970, 1, 1)
+    wanted = Timestamp(1) if nanosecond else datetime(1970, 1, 1)
     in_map = pyarrow.map_(pyarrow.string(), kind)
     in_struct = pyarrow.struct([("a", pyarrow.list_(kind)), ("b", pyarrow.int64())])
     maps = pyarrow.array([[("x", nanosecond)], None], in_map)
@@ -115,7 +116,7 @@ def test_nested_timestamps_become_strings_only_if_they_have_nanoseconds(nanoseco
     assert values(file_of(structs)) == [{"a": [wanted, None], "b": 1}, None]
 
 
-def test_nanosecond_timestamp_beside_an_extension_type_becomes_a_string() -> None:
+def test_nanosecond_timestamp_beside_an_extension_type_is_exact() -> None:
     class Span(pyarrow.ExtensionType):
         def __arrow_ext_serialize__(self) -> bytes:
             return b""
@@ -132,7 +133,7 @@ def test_nanosecond_timestamp_beside_an_extension_type_becomes_a_string() -> Non
         [found] = values(file_of(column))
     finally:
         pyarrow.unregister_extension_type("span")
-    assert found == {"span": {"left": 1, "right": 2}, "at": "1970-01-01T00:00:00.000000001"}
+    assert found == {"span": {"left": 1, "right": 2}, "at": Timestamp(1)}
 
 
 def test_int96_timestamps_outside_the_nanosecond_range_do_not_overflow() -> None:
@@ -141,7 +142,7 @@ def test_int96_timestamps_outside_the_nanosecond_range_do_not_overflow() -> None
     assert values(content) == far
     near = counts("timestamp[ns]", 1)
     content = file_of(near, use_deprecated_int96_timestamps=True)
-    assert values(content) == ["1970-01-01T00:00:00.000000001"]
+    assert values(content) == [Timestamp(1)]
 
 
 @pytest.mark.parametrize("year", [1, 2024, 9999])
@@ -194,7 +195,7 @@ def test_timestamps_and_durations_round_trip_through_parquet(
     pairs = read("parquet:pairs=yes", file_of(pyarrow.array(range(len(numbers))), column))
     content = encoded(f"parquet:types=int64,{kind}", pairs)
     assert pyarrow.parquet.read_table(io.BytesIO(content))["value"].combine_chunks() == column
-    assert str(decoded("parquet", content)) == str(pairs)
+    assert str(read("parquet:pairs=yes", content)) == str(pairs)
 
 
 @pytest.mark.parametrize(
@@ -240,7 +241,7 @@ def test_values_round_trip_through_parquet_without_declared_types(column: list[A
 def test_time_column_accepts_both_time_objects_and_strings() -> None:
     pairs = [(1, time(1)), (2, "01:00:00.000000001"), (3, None)]
     content = encoded("parquet:types=int64,time64[ns]", pairs)
-    assert [value for _, value in decoded("parquet", content)] == [
+    assert [value for _, value in read("parquet:pairs=yes", content)] == [
         "01:00:00.000000000",
         "01:00:00.000000001",
         None,
