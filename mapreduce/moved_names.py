@@ -13,7 +13,7 @@ _PACKAGE = "mapreduce."
 
 _DATASET_FOLDERS = {
     "base": "arguments batch_formats category_orders draws fields operations records",
-    "verbs": "awaited batches chance conditions field_types groups instances rows writers",
+    "verbs": "awaited batches chance conditions groups instances rows writers",
     "shuffles": "aggregation directions joins key_kinds positions spread table_joins",
     "plan": "chains compiler explanation layout nodes row_joins sizes sources time_forms",
     "running": "actions frames iteration results taking",
@@ -26,6 +26,16 @@ MOVED = {
         for folder, modules in _DATASET_FOLDERS.items()
         for module in modules.split()
     },
+    **{
+        f"dataset.verbs.{module}": f"dataset.csv_types.{module}"
+        for module in [
+            "inferred_types",
+            "missing_values",
+            "own_strings",
+            "spellings",
+            "unclear_fields",
+        ]
+    },
     "aggregates": "values.aggregates",
     "api.exact_columns": "columns.exact_columns",
     "api.kind_conflicts": "columns.kind_conflicts",
@@ -35,6 +45,7 @@ MOVED = {
     "canonical": "values.canonical",
     "checks": "features.checks",
     "data.borders": "engine.shuffle.borders",
+    "data.fields": "dataset.csv_types",
     "data.map_output": "engine.shuffle.map_output",
     "data.ordering": "engine.shuffle.ordering",
     "data.pieces": "engine.shuffle.pieces",
@@ -43,7 +54,11 @@ MOVED = {
     "data.sampling": "engine.shuffle.sampling",
     "data.shuffle": "engine.shuffle",
     "dataset.base.remembered": "dataset.base.column_hints",
+    "dataset.field_types": "dataset.csv_types.declared_types",
+    "dataset.plan.lineage": "dataset.csv_types.planning.lineage",
+    "dataset.plan.source_types": "dataset.csv_types.source_types",
     "dataset.remembered": "dataset.base.column_hints",
+    "dataset.verbs.field_types": "dataset.csv_types.declared_types",
     "diagnostics": "features.diagnostics",
     "environments": "features.environments",
     "jobs": "engine.plan",

@@ -8,6 +8,7 @@ Read dataset.py first.
     advice/      errors that lead from the spellings of pandas and others to ours
     running/     runs the job, and returns its items
     plan/        compiles the graph to steps, whose mappers and reducers are chains of operations
+    csv_types/   the types of CSV fields; its part `planning` lies above plan/
     shuffles/    operations that move items between tasks
     verbs/       operations within a task
     base/        the base classes of operations

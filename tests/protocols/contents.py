@@ -28,7 +28,7 @@ from mapreduce.cluster.messages import Report, ReportReply
 from mapreduce.data.inputs import uploads
 from mapreduce.data.outputs import Part, commit_locking, keys_commit, updates
 from mapreduce.data.slices import Split
-from mapreduce.dataset.plan.source_types import SourceTypes
+from mapreduce.dataset.csv_types.source_types import SourceTypes
 from mapreduce.engine.plan import provenance
 from mapreduce.engine.runs import listings
 from mapreduce.engine.runs.subjob import WholeSubjob

@@ -19,7 +19,6 @@ import pyarrow.compute
 
 from mapreduce.data.columnar.tables import Column, NeedsRows
 from mapreduce.data.columnar.vectors import column_of, vector_of
-from mapreduce.data.fields.notations import PLAIN, Notation
 from mapreduce.data.formats.arrow import columns, strings
 from mapreduce.data.formats.arrow.column_casts import UNFIT
 from mapreduce.data.formats.arrow.column_types import DECIMAL_DIGITS
@@ -84,12 +83,12 @@ def has_signs(texts: Column, signs: str) -> bool:
     return any(sign.encode() in content for sign in signs)
 
 
-def in_plain_notation(texts: Column, notation: Notation) -> Column:
-    """Rewrite a string column. Raises `NeedsRows` if a string has another notation."""
-    if notation is PLAIN or (notation.signs and not has_signs(texts, notation.signs)):
+def rewritten(texts: Column, to_plain: Callable[[str], str | None], signs: str) -> Column:
+    """Rewrite a string column, unless it lacks all `signs`. Raises `NeedsRows` for a None."""
+    if signs and not has_signs(texts, signs):
         return texts
     encoded = texts.dictionary_encode()
-    plain = list(map(notation.to_plain, encoded.dictionary.to_pylist()))
+    plain = list(map(to_plain, encoded.dictionary.to_pylist()))
     if None in plain:
         raise NeedsRows("a value differs in its notation from the other values of its field")
     return strings.of_texts(plain).take(encoded.indices)

@@ -18,6 +18,9 @@ from mapreduce.dataset.base.operations import (
     TypesAround,
 )
 from mapreduce.dataset.base.records import Pairs, RejectInvalid, Values
+from mapreduce.dataset.csv_types.declared_types import Typed
+from mapreduce.dataset.csv_types.inferred_types import Inferred
+from mapreduce.dataset.csv_types.spellings import Respell, Spellings
 from mapreduce.dataset.plan import (
     call_stack,
     column_flow,
@@ -34,11 +37,8 @@ from mapreduce.dataset.shuffles.key_filters import ToBitmaps
 from mapreduce.dataset.shuffles.portions import ToPortions
 from mapreduce.dataset.verbs.batches import FromFile, ToRows, ToTables, limits
 from mapreduce.dataset.verbs.chance import SpreadKeys
-from mapreduce.dataset.verbs.field_types import Typed
 from mapreduce.dataset.verbs.groups import AllValues
-from mapreduce.dataset.verbs.inferred_types import Inferred
 from mapreduce.dataset.verbs.keying import KeyBy
-from mapreduce.dataset.verbs.spellings import Respell, Spellings
 from mapreduce.dataset.verbs.sql_verbs import UsesSql
 from mapreduce.dataset.verbs.summaries import First
 from mapreduce.engine.plan import plan_version

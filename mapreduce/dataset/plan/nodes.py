@@ -9,12 +9,12 @@ from mapreduce.data.slices import Partitions
 from mapreduce.dataset.base.operations import (
     Operation,
 )
+from mapreduce.dataset.csv_types.source_types import ReadOptions
 from mapreduce.dataset.shuffles.joins import How
 from mapreduce.dataset.shuffles.positions import Measure, Place
 from mapreduce.dataset.shuffles.whole_groups import MapWholeGroups
 from mapreduce.dataset.verbs.batches import MapTables
 from mapreduce.dataset.verbs.chance import KeyedPart
-from mapreduce.dataset.verbs.missing_values import MissingValues
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -29,7 +29,7 @@ class Node:
 
 
 @dataclass(frozen=True, eq=False, repr=False)
-class Source(Node):
+class Source(Node, ReadOptions):
     origins: tuple[Origin, ...]
     format: str | None = None
     """The input format. None means the job's default, or the format a result was written in."""
@@ -39,14 +39,9 @@ class Source(Node):
     """For a persisted dataset, the user's modules whose classes its items may have."""
     earlier_depth: int = 0
     """For a persisted dataset, the `depth` of the node that was persisted."""
-    conversions: tuple[Operation, ...] = ()
-    """Operations such as `types=` that are part of reading, and so repeat for each consumer."""
     rejects_invalid: bool = False
     """True if bad records are rejected, instead of an error. Such a source is read only once."""
     partitions: Partitions = ()
-    infer_types: bool | None = None
-    """The argument of `Dataset.read`. None means that the user has left the argument out."""
-    nulls: MissingValues = field(default_factory=MissingValues)
     earlier_rejects: tuple[Mapping[str, int], ...] = ()
     """For a persisted dataset, the rejects by reason of each job that led to it and had any."""
     earlier_loss: str = ""

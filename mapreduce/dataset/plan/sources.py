@@ -39,9 +39,9 @@ from mapreduce.dataset.base.records import (
     UnpackStored,
     Values,
 )
-from mapreduce.dataset.plan import source_types
+from mapreduce.dataset.csv_types import source_types
+from mapreduce.dataset.csv_types.source_types import SourceTypes
 from mapreduce.dataset.plan.nodes import Node, Source
-from mapreduce.dataset.plan.source_types import SourceTypes
 from mapreduce.engine.plan import plan_version
 from mapreduce.engine.usercode.shipping.staged_items import StagedItems
 from mapreduce.runners import result_inputs

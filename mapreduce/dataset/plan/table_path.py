@@ -23,9 +23,9 @@ from mapreduce.dataset.base.operations import (
     Operation,
 )
 from mapreduce.dataset.base.records import RejectInvalid
+from mapreduce.dataset.csv_types.declared_types import Typed
 from mapreduce.dataset.verbs.batches import MapTables, ToRows
 from mapreduce.dataset.verbs.conditions import Where
-from mapreduce.dataset.verbs.field_types import Typed
 
 
 def keeps_tables(operation: Operation) -> bool:

@@ -13,21 +13,19 @@ from mapreduce.dataset.base import records
 from mapreduce.dataset.base.operations import (
     Operation,
 )
+from mapreduce.dataset.csv_types.planning import copied_text, inference, type_guards
+from mapreduce.dataset.csv_types.planning.lineage import Lineage
 from mapreduce.dataset.plan import (
     chains,
     compiler,
-    copied_text,
     explanation,
     filtered_joins,
-    inference,
     layout,
     pruning,
     sizes,
     sources,
     time_forms,
-    type_guards,
 )
-from mapreduce.dataset.plan.lineage import Lineage
 from mapreduce.dataset.plan.nodes import Node, Source, in_order
 from mapreduce.dataset.running import results
 from mapreduce.dataset.verbs import writers

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from mapreduce.data.locations import KEYS, SCANS
-from mapreduce.dataset.plan.lineage import Lineage
+from mapreduce.dataset.csv_types.planning.lineage import Lineage
 from mapreduce.dataset.plan.nodes import Node, Source, after_table_functions, in_order, split_salts
 from mapreduce.dataset.running import actions, earlier_actions, taking
 from mapreduce.engine.plan.notes import LOSS

@@ -11,9 +11,9 @@ from mapreduce.data.databases import querying
 from mapreduce.data.databases.loading import Destination
 from mapreduce.data.formats import tabular
 from mapreduce.dataset.base.column_hints import Remember
+from mapreduce.dataset.csv_types.declared_types import COLUMN_TYPES
 from mapreduce.dataset.plan.nodes import Node, Source
 from mapreduce.dataset.running import actions, computing
-from mapreduce.dataset.verbs.field_types import COLUMN_TYPES
 from mapreduce.engine.plan.reject_limit import rejects_in
 from mapreduce.engine.usercode.shipping import loading, staged_items
 from mapreduce.errors import JobError

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from mapreduce.data.formats.delimited import item_tables
-from mapreduce.data.inputs import csv_sample
+from mapreduce.dataset.csv_types import csv_sample
 from mapreduce.engine.usercode.isolation import installed
 
 

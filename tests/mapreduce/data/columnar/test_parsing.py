@@ -9,7 +9,7 @@ import pytest
 from mapreduce.data.columnar import parsing
 from mapreduce.data.columnar.tables import NeedsRows
 from mapreduce.data.formats.arrow.columns import values
-from mapreduce.dataset.verbs.field_types import PARSERS
+from mapreduce.dataset.csv_types.declared_types import PARSERS
 from tests.mapreduce.data.columnar.odd_texts import IN_NO_COLUMN, ODD, USUAL
 from tests.support import lengths
 

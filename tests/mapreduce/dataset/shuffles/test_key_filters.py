@@ -15,7 +15,8 @@ import pytest
 from dynamo.cli.jobs.job_description import describe
 from mapreduce import Cluster, Dataset, context
 from mapreduce.api import JOB_INPUTS, Input
-from mapreduce.dataset.plan import filtered_joins, inference, sizes
+from mapreduce.dataset.csv_types.planning import inference
+from mapreduce.dataset.plan import filtered_joins, sizes
 from mapreduce.dataset.running import actions
 from mapreduce.dataset.shuffles import key_filters
 from mapreduce.engine.plan import plan_version

@@ -221,8 +221,8 @@ def prices_with_late_places(tmp_path, ending, first, late):
 
 @pytest.mark.parametrize("ending", ["csv", "jsonl"])
 def test_places_beyond_the_sample_never_round_a_default(ending, tmp_path, monkeypatch):
-    monkeypatch.setattr("mapreduce.data.inputs.csv_sample.SAMPLE_BYTES", 64)
-    monkeypatch.setattr("mapreduce.data.inputs.csv_sample.EXTRA_BYTES", 16)
+    monkeypatch.setattr("mapreduce.dataset.csv_types.csv_sample.SAMPLE_BYTES", 64)
+    monkeypatch.setattr("mapreduce.dataset.csv_types.csv_sample.EXTRA_BYTES", 16)
     filled = {"price": "coalesce(price, '9.99')"}
     too_few = prices_with_late_places(tmp_path, ending, "1.5", "2.25").with_columns(filled)
     with pytest.raises(JobFailed, match=r"1 places and decimal with more places.*::decimal"):

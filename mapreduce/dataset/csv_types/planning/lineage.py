@@ -14,8 +14,8 @@ from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.paths import lower
 from mapreduce.dataset.base.fields import Field, names_in
 from mapreduce.dataset.base.operations import Call, KeepsRows, MakesKeys, Operation
+from mapreduce.dataset.csv_types.source_types import DECLARED, FieldType, SourceTypes
 from mapreduce.dataset.plan.nodes import Source
-from mapreduce.dataset.plan.source_types import DECLARED, FieldType, SourceTypes
 from mapreduce.dataset.shuffles.aggregation import PartialRows
 from mapreduce.dataset.shuffles.positions import WithIndex
 from mapreduce.dataset.verbs.awaited import Awaited

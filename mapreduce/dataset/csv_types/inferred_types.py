@@ -1,25 +1,24 @@
 """The operation that converts CSV fields to the types that the client has inferred."""
 
 import functools
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import Any
 
 from mapreduce.api import Context
 from mapreduce.columns.exact_columns import TEXT, UNTYPED, Columns
 from mapreduce.data import columnar, formats
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
-from mapreduce.data.fields import notations, remedies
-from mapreduce.data.fields.strict_types import BY_NAME, DATE, FIRST_NULLS, FLOAT, INT, NAIVE
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.base.operations import Items, OnTables, Operation, TypesAround
-from mapreduce.dataset.verbs import own_strings
-from mapreduce.dataset.verbs.field_types import MAX_COLUMNS
-from mapreduce.dataset.verbs.missing_values import ByField, MissingValues
-from mapreduce.dataset.verbs.spellings import Spellings
+from mapreduce.dataset.csv_types import notations, own_strings, remedies
+from mapreduce.dataset.csv_types.conversion import MAX_COLUMNS, Converter, Declaration
+from mapreduce.dataset.csv_types.missing_values import ByField, MissingValues
+from mapreduce.dataset.csv_types.spellings import Spellings
+from mapreduce.dataset.csv_types.strict_types import BY_NAME, DATE, FIRST_NULLS, FLOAT, INT, NAIVE
 from mapreduce.errors import JobError
 
 MAX_CACHED = 1 << 17
@@ -27,15 +26,6 @@ MAX_CACHED_PER_FIELD = 1 << 12
 """How many converted values a task keeps, because most fields repeat their values."""
 MAX_SHAPES = 64
 """For how many different lists of fields a task keeps the converters."""
-
-Converter = Callable[[Any], Any]
-"""A function that converts one value of a field."""
-
-
-class _Conversion(NamedTuple):
-    name: Any
-    nulls: frozenset[str]
-    parse: Callable[[str], Any]
 
 
 @dataclass(frozen=True)
@@ -120,36 +110,34 @@ class Inferred(Operation):
             if shape not in by_shape:
                 if len(by_shape) == MAX_SHAPES:
                     by_shape.clear()
-                conversions = self._conversions(row)
-                for conversion in conversions:
-                    if conversion.name not in converters:
-                        converters[conversion.name] = self._converter(conversion, context)
-                of_row = [(name, converters[name]) for name, _, _ in conversions]
+                fields = self._declarations(row)
+                converters |= {
+                    f.name: self._converter(f) for f in fields if f.name not in converters
+                }
+                of_row = [(field.name, converters[field.name]) for field in fields]
                 by_shape[shape] = of_row, [name for name, _ in of_row if name in remembered]
             of_row, recorded = by_shape[shape]
             names = recorded and [name for name in recorded if _is_text(row[name])]
             texts = names and [row[name] for name in names]
-            for name, convert in of_row:
-                row[name] = convert(row[name])
+            try:
+                for name, convert in of_row:
+                    row[name] = convert(row[name])
+            except JobError:
+                raise
+            except ValueError:
+                raise self._contradiction(name, str(row[name]), context.input) from None
             if texts and self.spellings is not None:
                 self.spellings.record(names, [row[name] for name in names], texts)
             yield row
 
     def of_table(self, table: ItemTable) -> ItemTable:
         row = dict(table.row())
-        conversions = self._conversions(row)
-        if len(conversions) > MAX_COLUMNS:
+        fields = self._declarations(row)
+        if len(fields) > MAX_COLUMNS:
             raise NeedsRows
-        notation_names = dict(self.notations)
-        for name, nulls, _ in conversions:
-            if self.is_late and not columnar.parsing.is_text(row[name]):
-                continue
-            row[name] = columnar.parsing.with_nulls(row[name].cast(TEXT), list(nulls))
-            if name in self.types:
-                kind = BY_NAME[self.types[name]]
-                notation = notations.BY_NAME[notation_names.get(name, "")]
-                plain = columnar.parsing.in_plain_notation(row[name], notation)
-                row[name], refused = columnar.parsing.parse(name, plain, kind.parse, kind.grammar)
+        for field in fields:
+            if not self.is_late or columnar.parsing.is_text(row[field.name]):
+                row[field.name], refused = field.of_column(row[field.name].cast(TEXT))
                 if refused:
                     raise NeedsRows  # `apply` reports the value
         return table.with_layout(row)
@@ -157,8 +145,8 @@ class Inferred(Operation):
     def _is_csv(self, path: str) -> bool:
         return self.is_late or formats.reading(self.input_format).of_file(path).has_untyped_fields
 
-    def _conversions(self, row: dict[str, Any] | list[Any]) -> list[_Conversion]:
-        """Return the conversions for all rows that have the same fields as `row`."""
+    def _declarations(self, row: dict[str, Any] | list[Any]) -> list[Declaration]:
+        """Return the fields to convert in all rows that have the same fields as `row`."""
         declared = set(self.declared)
         names: Iterable[FieldName]
         if isinstance(row, dict):
@@ -170,46 +158,37 @@ class Inferred(Operation):
         string_nulls = frozenset[str]() if self.is_default else listed
         field_nulls = dict(self.field_nulls)
         notation_names = dict(self.notations)
-        conversions = []
+        fields = []
         for name in names:
             nulls = other_nulls if name in self.types else string_nulls
             nulls = nulls.union(field_nulls[name]) if name in field_nulls else nulls
             if name in self.types:
-                parse = BY_NAME[self.types[name]].parse
-                parse = notations.parser(notation_names.get(name, ""), parse)
-                conversions.append(_Conversion(name, nulls, parse))
+                kind = BY_NAME[self.types[name]]
+                notation = notation_names.get(name, "")
+                fields.append(Declaration(name, nulls, kind.parse, notation, kind.grammar))
             elif nulls:
-                conversions.append(_Conversion(name, nulls, str))
-        return conversions
+                fields.append(Declaration(name, nulls))
+        return fields
 
-    def _converter(self, conversion: _Conversion, context: Context) -> Converter:
+    def _converter(self, field: Declaration) -> Converter:
         """Return the function that converts a field's values in rows."""
-        name, nulls, parse = conversion
-
-        def convert(value: object) -> Any:
-            if self.is_late and not _is_text(value):
-                return value.removeprefix(own_strings.PREFIX) if type(value) is str else value
-            # A partition column may contain integers, and a TSV file None.
-            if value is None or (text := str(value)) in nulls:
-                return None
-            try:
-                converted = parse(text)
-            except ValueError:
-                raise self._contradiction(name, text, context.input) from None
-            if name in self.in_folders:
-                self._check_spelling(name, text, converted)
-            return converted
-
-        if self.is_late or name not in self.types:
-            return convert  # a cache would confuse equal values, as 1 and 1.0
+        convert = field.converter()
+        if field.name not in self.types:
+            return convert
+        if self.is_late:  # a cache would confuse equal values, as 1 and 1.0
+            return functools.partial(_convert_late, convert)
+        if field.name in self.in_folders:
+            convert = functools.partial(self._convert_folder, field.name, convert)
         cache_size = min(MAX_CACHED_PER_FIELD, MAX_CACHED // len(self.types))
         return functools.lru_cache(cache_size)(convert)
 
-    def _check_spelling(self, name: FieldName, text: str, value: Any) -> None:
-        """Raise `JobError` if a value's partition folder would not be named like its text."""
+    def _convert_folder(self, name: FieldName, convert: Converter, text: object) -> Any:
+        """Convert a value, or raise `JobError` if its folder would not be named like its text."""
+        value = convert(text)
         spelled = str(value).lower() if isinstance(value, bool) else str(value)
-        if spelled != text:
+        if value is not None and spelled != str(text):
             raise respelled_folder(name, self.types[name], f"{text} would become {spelled}")
+        return value
 
     def _contradiction(self, name: FieldName, text: str, path: str) -> JobError:
         kind = BY_NAME[self.types[name]]
@@ -241,6 +220,12 @@ class Inferred(Operation):
 def _is_text(value: object) -> bool:
     """Return whether a value is text from a file, which has not been converted."""
     return type(value) is str and not value.startswith(own_strings.PREFIX)
+
+
+def _convert_late(convert: Converter, value: object) -> Any:
+    if _is_text(value):
+        return convert(value)
+    return value.removeprefix(own_strings.PREFIX) if type(value) is str else value
 
 
 def respelled_folder(name: FieldName, type_name: str, change: str) -> JobError:

@@ -3,8 +3,8 @@
 from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple
 
-from mapreduce.data.fields.strict_types import DEFAULT_NULLS, FIRST_NULLS
 from mapreduce.data.formats.contract import shown
+from mapreduce.dataset.csv_types.strict_types import DEFAULT_NULLS, FIRST_NULLS
 from mapreduce.engine.plan import plan_version
 from mapreduce.errors import JobError
 

@@ -19,17 +19,18 @@ from dynamo.errors import DynamoError
 from dynamo.store import MemoryStore, Store
 from mapreduce.api import JOB_INPUTS, Input, Items, Origin, Result
 from mapreduce.data import formats, inputs
-from mapreduce.data.fields.sampled import FieldValues
 from mapreduce.data.formats import by_ending, hive
 from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.data.formats.delimited.rows import ReadRows
-from mapreduce.data.inputs import Slice, csv_sample
+from mapreduce.data.inputs import Slice
 from mapreduce.data.locations import is_scan
 from mapreduce.dataset.base.fields import near_miss
-from mapreduce.dataset.plan import field_choices, source_types, sources
+from mapreduce.dataset.csv_types import csv_sample, field_choices, source_types
+from mapreduce.dataset.csv_types.declared_types import Typed
+from mapreduce.dataset.csv_types.sampled import FieldValues
+from mapreduce.dataset.csv_types.source_types import PARTITION, FieldType, SourceTypes
+from mapreduce.dataset.plan import sources
 from mapreduce.dataset.plan.nodes import Node, Source, in_order
-from mapreduce.dataset.plan.source_types import PARTITION, FieldType, SourceTypes
-from mapreduce.dataset.verbs.field_types import Typed
 from mapreduce.dataset.verbs.rows import SelectOrNone
 from mapreduce.engine.plan import plan_version
 from mapreduce.errors import JobError
@@ -132,7 +133,7 @@ def _field_types(
         key = name - len(values) if isinstance(name, int) and name not in typed.types else name
         if key in typed.types:
             sampled = values.get(name, FieldValues())
-            yield field_choices.declared(key, sampled, typed.types[key], typed.nulls_of(key))
+            yield field_choices.declared(typed.declaration(key), sampled, typed.types[key])
         elif name in values:
             yield field_choices.inferred(name, values[name], source.nulls)
         else:

@@ -7,7 +7,7 @@ import pytest
 
 from dynamo import files
 from mapreduce import Cluster, Dataset, Job
-from mapreduce.data.inputs import csv_sample
+from mapreduce.dataset.csv_types import csv_sample
 from mapreduce.errors import InputMissing, JobError
 from tests.mapreduce.dataset.csv_files import HERE, write
 

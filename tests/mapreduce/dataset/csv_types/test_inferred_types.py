@@ -19,8 +19,7 @@ from dynamo import files
 from mapreduce import Cluster, Dataset
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import NeedsRows
-from mapreduce.data.fields import strict_types
-from mapreduce.data.inputs import csv_sample
+from mapreduce.dataset.csv_types import csv_sample, strict_types
 from mapreduce.errors import JobError
 from tests.mapreduce.dataset.csv_files import write
 

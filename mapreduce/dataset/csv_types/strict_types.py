@@ -13,7 +13,7 @@ from datetime import date, datetime
 from typing import Any, NamedTuple
 
 from mapreduce.columns.placeholders import ANY_DATETIME
-from mapreduce.data.fields.notations import THOUSANDS
+from mapreduce.dataset.csv_types.notations import THOUSANDS
 
 FIRST_NULLS = ("N/A", "NA", "NULL", "NaN", "null")
 """The `DEFAULT_NULLS` of the jobs that were stored with a plan version below 5."""

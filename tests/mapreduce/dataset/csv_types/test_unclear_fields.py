@@ -9,9 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mapreduce import Dataset
-from mapreduce.data.fields import notations, readings
-from mapreduce.data.fields.sampled import FieldValues
-from mapreduce.data.inputs import csv_sample
+from mapreduce.dataset.csv_types import csv_sample, notations, readings
+from mapreduce.dataset.csv_types.sampled import FieldValues
 from mapreduce.errors import JobError
 from tests.mapreduce.dataset.csv_files import HERE, advice, write, write_columns
 

@@ -1,6 +1,5 @@
 """The operation that converts the fields that `Dataset.read(types=)` names."""
 
-import functools
 import re
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
@@ -12,9 +11,7 @@ from mapreduce.api import Context
 from mapreduce.columns.exact_columns import NO_TYPE, OTHERS, Columns
 from mapreduce.columns.placeholders import ANY_DATETIME, ANY_DECIMAL, GUESSES
 from mapreduce.data import columnar
-from mapreduce.data.columnar.tables import Column, ItemTable, NeedsRows
-from mapreduce.data.fields import notations, remedies
-from mapreduce.data.fields.strict_types import FLOAT
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import as_row
 from mapreduce.data.formats.wanted import ALL, Wanted
@@ -27,20 +24,17 @@ from mapreduce.dataset.base.operations import (
     label_of,
     shown_as_read,
 )
-from mapreduce.dataset.verbs.missing_values import ByField, MissingValues
-from mapreduce.dataset.verbs.schema_types import is_schema, python_type
-from mapreduce.dataset.verbs.unsampled_types import UnsampledTypes
+from mapreduce.dataset.csv_types import notations, remedies
+from mapreduce.dataset.csv_types.conversion import MAX_COLUMNS, Declaration
+from mapreduce.dataset.csv_types.missing_values import ByField, MissingValues
+from mapreduce.dataset.csv_types.schema_types import is_schema, python_type
+from mapreduce.dataset.csv_types.strict_types import FLOAT
+from mapreduce.dataset.csv_types.unsampled_types import UnsampledTypes
 from mapreduce.engine.usercode import current
 from mapreduce.errors import JobError
 
 Types = Mapping[Any, Callable[[str], Any]]
 """Maps a field's name, or its index in headerless rows, to a type or a parsing function."""
-
-MAX_COLUMNS = 500
-"""The number of columns above which converting row by row is faster than with Arrow.
-
-Arrow costs 0.2 ms per column of each table, and wide tables have few rows.
-"""
 
 _TRUTH = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 _WHOLE = re.compile(r"\s*([+-]?\d+)\.0*\s*")
@@ -145,13 +139,13 @@ class Typed(Operation):
         return UnsampledTypes(vague, self.columns_after, types).watching(converted)
 
     def apply(self, items: Items, context: Context) -> Items:
-        parsers = [(name, *self._parsers(name), self.nulls_of(name)) for name in self.types]
+        converters = [(name, self.declaration(name).converter()) for name in self.types]
         rejects = self.rejects
         lacking: set[Any] = set()
         copies = rejects or bool(self.columns)
         for original in map(as_row, items) if self.columns else items:
             row = original.copy() if copies and isinstance(original, dict | list) else original
-            for name, parse_string, parse_other, nulls in parsers:
+            for name, convert in converters:
                 try:
                     value = row[name]
                 except (LookupError, TypeError):
@@ -160,10 +154,8 @@ class Typed(Operation):
                     self._refuse_lacking(original, name, context, is_first=name not in lacking)
                     lacking.add(name)
                     break
-                parse = parse_string if type(value) is str else parse_other
                 try:
-                    is_empty = value is None or (value == "" and parse is not str)
-                    row[name] = None if is_empty or (text := str(value)) in nulls else parse(text)
+                    row[name] = convert(value)
                 except Exception as error:
                     if rejects:
                         _reject(original, name)
@@ -180,16 +172,13 @@ class Typed(Operation):
     def _may_lack(self, name: Any) -> bool:
         return name in self.columns or name in self.optional
 
-    def _parsers(self, name: Any) -> tuple[Callable[[str], Any], Callable[[str], Any]]:
-        """Return the parsers for a field's strings, and for the plain text of its other values."""
-        parse = PARSERS.get(self.types[name], self.types[name])
-        return notations.parser(dict(self.notations).get(name, ""), parse), parse
-
-    def nulls_of(self, name: Any) -> frozenset[str]:
-        """Return the strings that stand for None in a field, besides the empty one."""
-        is_non_string = self.types[name] is not str and self.types[name] in COLUMN_TYPES
-        defaults = self.non_string_nulls if is_non_string else ()
-        return frozenset([*self.nulls, *defaults, *dict(self.field_nulls).get(name, ())])
+    def declaration(self, name: Any) -> Declaration:
+        kind = self.types[name]
+        nulls = {*self.nulls, *dict(self.field_nulls).get(name, ())}
+        if kind is not str:
+            nulls.update([""], self.non_string_nulls if kind in COLUMN_TYPES else ())
+        notation = dict(self.notations).get(name, "")
+        return Declaration(name, frozenset(nulls), PARSERS.get(kind, kind), notation)
 
     def _refuse_lacking(self, row: Any, name: Any, context: Context, *, is_first: bool) -> None:
         """Reject a row that lacks a field, or raise `JobError`."""
@@ -214,7 +203,7 @@ class Typed(Operation):
         row = dict(table.row(name for name in self.types if not self._may_lack(name)))
         unfit: dict[int, str] = {}
         for name in filter(row.__contains__, self.types):
-            row[name], places = self._convert_column(name, row[name])
+            row[name], places = self.declaration(name).of_column(row[name])
             unfit = dict.fromkeys(places, name) | unfit
         if not unfit:
             return table.with_layout(row)
@@ -224,25 +213,6 @@ class Typed(Operation):
         for place, original in zip(places, table.take(places)):
             _reject(as_row(original), unfit[place])
         return table.with_layout(row).filter(columnar.parsing.all_but(places, table.size))
-
-    def _convert_column(self, name: str, column: Column) -> tuple[Column, list[int]]:
-        """Return the converted column, and the indexes of the values that could not be parsed."""
-        parse = PARSERS.get(kind := self.types[name], kind)
-        nulls = sorted(self.nulls_of(name))
-        if not columnar.parsing.is_text(column):
-            convert = functools.partial(self._convert, parse, nulls)
-            return columnar.arrays.convert(name, column, convert), []
-        if kind is str:
-            return columnar.parsing.with_nulls(column, nulls), []
-        strings = columnar.parsing.with_nulls(column, ("", *nulls))
-        notation = notations.BY_NAME[dict(self.notations).get(name, "")]
-        strings = columnar.parsing.in_plain_notation(strings, notation)
-        return columnar.parsing.parse(name, strings, parse)
-
-    def _convert(self, parse: Callable[[str], Any], nulls: Collection[str], value: Any) -> Any:
-        """Convert one value. `apply` inlines the same logic for speed."""
-        is_empty = value is None or (value == "" and parse is not str)
-        return None if is_empty or (text := str(value)) in nulls else parse(text)
 
 
 def typed(types: Any, missing: MissingValues, rejects: bool, columns: tuple[str, ...]) -> Typed:

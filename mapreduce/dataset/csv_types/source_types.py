@@ -3,17 +3,17 @@
 The types travel as JSON, because the tasks of a job file compile the pipeline again.
 """
 
+import dataclasses
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
 
 import msgspec
 
-from mapreduce.data.fields import strict_types
 from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.dataset.base.operations import Operation
-from mapreduce.dataset.plan.nodes import Source
-from mapreduce.dataset.verbs.field_types import Typed
-from mapreduce.dataset.verbs.inferred_types import Inferred
+from mapreduce.dataset.csv_types import strict_types
+from mapreduce.dataset.csv_types.declared_types import Typed
+from mapreduce.dataset.csv_types.inferred_types import Inferred
+from mapreduce.dataset.csv_types.missing_values import MissingValues
 
 DECLARED = "declared"
 """The kind of a field that `types=` names and the sample contains, so it is not misspelled."""
@@ -23,6 +23,17 @@ STRING = "string"
 UNCLEAR_NUMBERS, UNCLEAR_DATES = "unclear numbers", "unclear dates"
 UNSAMPLED = "unsampled"
 """The kind of a field for which the sample has no value."""
+
+
+@dataclasses.dataclass(frozen=True, eq=False, repr=False, kw_only=True)
+class ReadOptions:
+    """The arguments of `Dataset.read` that decide how fields are converted."""
+
+    conversions: tuple[Operation, ...] = ()
+    """Operations such as `types=` that are part of reading, and so repeat for each consumer."""
+    infer_types: bool | None = None
+    """None means that the user has left the argument out."""
+    nulls: MissingValues = dataclasses.field(default_factory=MissingValues)
 
 
 class FieldType(msgspec.Struct, frozen=True, array_like=True):
@@ -72,7 +83,9 @@ def decode(encoded: str) -> dict[int, SourceTypes]:
     }
 
 
-def conversions(source: Source, types: SourceTypes, input_format: str) -> tuple[Operation, ...]:
+def conversions(
+    source: ReadOptions, types: SourceTypes, input_format: str
+) -> tuple[Operation, ...]:
     """Return the source's conversions, together with those that follow from `types`."""
     is_default = source.infer_types is None
     converted = [field for field in types.fields if field.is_converted]
@@ -95,7 +108,7 @@ def conversions(source: Source, types: SourceTypes, input_format: str) -> tuple[
             # Declared fields have the same missing values as inferred fields. They are converted
             # first, so that a rejected row is kept as it was read.
             declared = [field for field in types.fields if field.kind == DECLARED]
-            typed = replace(
+            typed = dataclasses.replace(
                 typed.with_inferred_nulls(source.nulls, in_strings=not is_default),
                 optional=() if typed.rejects else tuple(field.name for field in declared),
                 notations=tuple(
@@ -107,7 +120,7 @@ def conversions(source: Source, types: SourceTypes, input_format: str) -> tuple[
     return *others, *source.conversions
 
 
-def late_conversion(source: Source, fields: Mapping[FieldName, FieldType]) -> Inferred:
+def late_conversion(source: ReadOptions, fields: Mapping[FieldName, FieldType]) -> Inferred:
     """Return the operation that converts `fields` in a later task, by their new names."""
     nulls = dict(source.nulls.by_field)
     return Inferred(
@@ -130,7 +143,7 @@ def _placeholders(
     return tuple((name, field.placeholder) for name, field in fields if field.placeholder)
 
 
-def declared_fields(source: Source) -> tuple[FieldName, ...]:
+def declared_fields(source: ReadOptions) -> tuple[FieldName, ...]:
     """Return the fields that the `types` of a source names."""
     typed = (operation for operation in source.conversions if isinstance(operation, Typed))
     return tuple(name for operation in typed for name in operation.types)

@@ -7,7 +7,7 @@ import numpy
 import pytest
 
 from mapreduce import Dataset
-from mapreduce.dataset.verbs import spellings
+from mapreduce.dataset.csv_types import spellings
 from tests.mapreduce.dataset.csv_files import HERE, text_of, write
 
 pytestmark = pytest.mark.usefixtures("in_empty_folder")

@@ -2,7 +2,7 @@
 
 A field whose type no operation needs is not converted at all. A user's function needs all types.
 So the fields travel as text until the task of the first function, which converts them, and restores
-their text after its last function; see `mapreduce.dataset.verbs.spellings`.
+their text after its last function; see `mapreduce.dataset.csv_types.spellings`.
 """
 
 from collections import Counter, defaultdict
@@ -14,22 +14,23 @@ from mapreduce.api import Step
 from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.data.formats.wanted import ONLY_NAMES, Wanted
 from mapreduce.dataset.base.operations import Call, Operation
-from mapreduce.dataset.plan import pruning, source_types
+from mapreduce.dataset.csv_types import source_types
+from mapreduce.dataset.csv_types.inferred_types import Inferred
+from mapreduce.dataset.csv_types.own_strings import MarkOwnStrings
+from mapreduce.dataset.csv_types.planning.lineage import Lineage
+from mapreduce.dataset.csv_types.planning.type_guards import Guarded
+from mapreduce.dataset.csv_types.source_types import FieldType, SourceTypes
+from mapreduce.dataset.csv_types.spellings import Respell
+from mapreduce.dataset.plan import pruning
 from mapreduce.dataset.plan.chains import Chain
-from mapreduce.dataset.plan.lineage import Lineage
 from mapreduce.dataset.plan.nodes import Apply, Join, Node, Shuffle, Source, Union, in_order
-from mapreduce.dataset.plan.source_types import FieldType, SourceTypes
-from mapreduce.dataset.plan.type_guards import Guarded
 from mapreduce.dataset.shuffles.positions import EachFile, Measure
 from mapreduce.dataset.shuffles.whole_groups import MapWholeGroups
 from mapreduce.dataset.verbs.awaited import Awaited
 from mapreduce.dataset.verbs.batches import MapTables
 from mapreduce.dataset.verbs.chance import RandomKeys, Sample, SplitPart, SpreadCopies
-from mapreduce.dataset.verbs.inferred_types import Inferred
 from mapreduce.dataset.verbs.keying import CountBy, KeyBy
-from mapreduce.dataset.verbs.own_strings import MarkOwnStrings
 from mapreduce.dataset.verbs.rows import Select
-from mapreduce.dataset.verbs.spellings import Respell
 from mapreduce.dataset.verbs.summaries import Top
 from mapreduce.dataset.verbs.writers import Rows
 

@@ -16,10 +16,10 @@ from typing import Any, Literal, NamedTuple
 
 from mapreduce.api import Context
 from mapreduce.columns.exact_columns import NO_TYPE, UNREAD, Columns
-from mapreduce.data.fields.notations import BY_NAME, Notation, spelled
 from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.base.operations import Items, KeepsRows
+from mapreduce.dataset.csv_types.notations import BY_NAME, Notation, spelled
 
 ROWS = 1 << 14
 """How far back a task finds a text if it reads ahead. Batches of SQL and functions are smaller."""

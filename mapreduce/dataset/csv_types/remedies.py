@@ -5,9 +5,9 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime
 from typing import NamedTuple
 
-from mapreduce.data.fields import notations
-from mapreduce.data.fields.notations import DECIMAL_COMMA, DECIMAL_POINT, MINUS_SIGNS, SYMBOLS
-from mapreduce.data.fields.strict_types import FLOAT, INT
+from mapreduce.dataset.csv_types import notations
+from mapreduce.dataset.csv_types.notations import DECIMAL_COMMA, DECIMAL_POINT, MINUS_SIGNS, SYMBOLS
+from mapreduce.dataset.csv_types.strict_types import FLOAT, INT
 
 _LAKHS = re.compile(r"-?\d\d?(?:,\d\d)+,\d{3}(?:\.\d+)?")
 """Matches a number in Indian notation, such as 1,23,456."""

@@ -1,4 +1,4 @@
-"""Refuses to order or add the text of an unclear CSV field; see `mapreduce.data.fields.readings`.
+"""Refuses to order or add the text of an unclear CSV field, as defined in `readings`.
 
 The plan knows which fields a key may stem from, but not whether a function has converted it. So
 tasks look at the keys themselves, and refuse only a string that is spelled like the unclear field.
@@ -12,12 +12,12 @@ from typing import Any, NamedTuple
 from mapreduce.api import Context
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import ItemTable
-from mapreduce.data.fields.notations import ANY_DATE, ANY_NUMBER, THOUSANDS
-from mapreduce.data.fields.strict_types import FLOAT
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import as_row
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.base.operations import Function, Items, KeepsRows, OnTables
+from mapreduce.dataset.csv_types.notations import ANY_DATE, ANY_NUMBER, THOUSANDS
+from mapreduce.dataset.csv_types.strict_types import FLOAT
 from mapreduce.errors import JobError
 
 

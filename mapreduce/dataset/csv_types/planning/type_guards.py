@@ -12,27 +12,27 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from mapreduce.data.fields.strict_types import BOOL, BY_NAME, DATE, INT
 from mapreduce.dataset.base.fields import Field, names_in
 from mapreduce.dataset.base.operations import Function, Operation
-from mapreduce.dataset.plan import field_choices
-from mapreduce.dataset.plan.lineage import Column, Lineage, Origins
-from mapreduce.dataset.plan.nodes import Apply, Node, Placed, Shuffle, Source, in_order
-from mapreduce.dataset.plan.source_types import (
+from mapreduce.dataset.csv_types import field_choices
+from mapreduce.dataset.csv_types.inferred_types import respelled_folder
+from mapreduce.dataset.csv_types.planning.lineage import Column, Lineage, Origins
+from mapreduce.dataset.csv_types.source_types import (
     UNCLEAR_DATES,
     UNCLEAR_NUMBERS,
     UNSAMPLED,
     FieldType,
     SourceTypes,
 )
+from mapreduce.dataset.csv_types.strict_types import BOOL, BY_NAME, DATE, INT
+from mapreduce.dataset.csv_types.unclear_fields import CheckedKey, RefuseUnclear, Suspect, Suspects
+from mapreduce.dataset.plan.nodes import Apply, Node, Placed, Shuffle, Source, in_order
 from mapreduce.dataset.shuffles.aggregation import PartialRows
 from mapreduce.dataset.verbs.chance import KeyedPart
 from mapreduce.dataset.verbs.groups import Aggregate, Fold
-from mapreduce.dataset.verbs.inferred_types import respelled_folder
 from mapreduce.dataset.verbs.keying import ExpectPairs, KeyBy
 from mapreduce.dataset.verbs.sql_verbs import UsesSql
 from mapreduce.dataset.verbs.summaries import FoldItems, Top
-from mapreduce.dataset.verbs.unclear_fields import CheckedKey, RefuseUnclear, Suspect, Suspects
 from mapreduce.engine.plan import plan_version
 from mapreduce.errors import JobError
 

@@ -9,8 +9,8 @@ import re
 from collections.abc import Callable, Collection, Iterable
 from typing import Any, NamedTuple
 
-from mapreduce.data.fields import notations, strict_types
-from mapreduce.data.fields.notations import (
+from mapreduce.dataset.csv_types import notations, strict_types
+from mapreduce.dataset.csv_types.notations import (
     ANY_DATE,
     ANY_NUMBER,
     DECIMAL_COMMA,
@@ -20,8 +20,8 @@ from mapreduce.data.fields.notations import (
     THOUSANDS,
     Notation,
 )
-from mapreduce.data.fields.sampled import FieldValues
-from mapreduce.data.fields.strict_types import BOOL, DATE, FLOAT, INT, NAIVE, StrictType
+from mapreduce.dataset.csv_types.sampled import FieldValues
+from mapreduce.dataset.csv_types.strict_types import BOOL, DATE, FLOAT, INT, NAIVE, StrictType
 
 MAX_MARKS = 2
 """A field with more distinct strings that lack a digit is an ordinary string field."""

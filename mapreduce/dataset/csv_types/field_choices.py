@@ -2,21 +2,27 @@
 
 import contextlib
 import heapq
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Iterable
 from datetime import datetime
 from decimal import Decimal
 from typing import Any
 
 from mapreduce.columns import placeholders
-from mapreduce.data.fields import notations, readings, remedies, strict_types
-from mapreduce.data.fields.readings import Reading, Unclear
-from mapreduce.data.fields.remedies import Conversion
-from mapreduce.data.fields.sampled import FieldValues
 from mapreduce.data.formats.delimited.batch_columns import FieldName
-from mapreduce.dataset.plan import source_types
-from mapreduce.dataset.plan.source_types import FieldType
-from mapreduce.dataset.verbs import field_types
-from mapreduce.dataset.verbs.missing_values import MissingValues
+from mapreduce.dataset.csv_types import (
+    declared_types,
+    notations,
+    readings,
+    remedies,
+    source_types,
+    strict_types,
+)
+from mapreduce.dataset.csv_types.conversion import Declaration
+from mapreduce.dataset.csv_types.missing_values import MissingValues
+from mapreduce.dataset.csv_types.readings import Reading, Unclear
+from mapreduce.dataset.csv_types.remedies import Conversion
+from mapreduce.dataset.csv_types.sampled import FieldValues
+from mapreduce.dataset.csv_types.source_types import FieldType
 from mapreduce.errors import JobError
 
 MAX_DATES = 10_000
@@ -51,13 +57,13 @@ def unsampled(name: FieldName) -> FieldType:
     return FieldType(name, source_types.UNSAMPLED, problem=problem)
 
 
-def declared(name: FieldName, sampled: FieldValues, kind: Any, nulls: Collection[str]) -> FieldType:
+def declared(field: Declaration, sampled: FieldValues, kind: Any) -> FieldType:
     """Return the notation of a declared field. Raises `JobError` if its values fit two."""
-    has_dates = kind in field_types.DATE_TYPES
-    if not (has_dates or kind in field_types.NUMBER_TYPES):
+    name, nulls, parse, *_ = field
+    has_dates = kind in declared_types.DATE_TYPES
+    if not (has_dates or kind in declared_types.NUMBER_TYPES):
         return FieldType(name, source_types.DECLARED)
-    values = sampled.without({"", *nulls})
-    parse = field_types.PARSERS.get(kind, kind)
+    values = sampled.without(nulls)
     if notation := readings.declared_notation(values, parse, has_dates=has_dates):
         parse = notations.parser(notation.name, parse)
         placeholder = ""
@@ -68,11 +74,11 @@ def declared(name: FieldName, sampled: FieldValues, kind: Any, nulls: Collection
         return FieldType(name, source_types.DECLARED, notation.name, placeholder=placeholder)
     pattern = notations.ANY_DATE if has_dates else notations.ANY_NUMBER
     examples = _examples(text for text in values if pattern.fullmatch(text))
-    conversions = field_types.regional_conversions(kind, examples)
+    conversions = declared_types.regional_conversions(kind, examples)
     raise JobError(
         f"the field {name!r} is declared as {kind.__name__}, but its values, such as "
         f"{examples[0]!r}, fit two readings: give read "
-        f"{remedies.advice(name, conversions, sampled.among(nulls))}"
+        f"{remedies.advice(name, conversions, sampled.among(nulls - {''}))}"
     )
 
 
