@@ -34,10 +34,8 @@ _OFFSET = re.compile(
 )
 """Finds the offset that follows a time or a date."""
 
-_ENDS_IN_NANOSECONDS = re.compile(r":\d\d\.\d{9}\s*$")
-
 _NEGATIVE_DURATION = re.compile(r"^-PT([\d.]+)S$")
-"""Matches how readers spell a negative duration with nanoseconds, which PostgreSQL can't parse."""
+"""Matches how times=text spells a negative duration, which PostgreSQL can't parse."""
 
 
 class Encoder:
@@ -173,20 +171,12 @@ class _Time(Encoder):
         if isinstance(value, datetime | time):
             if (value.tzinfo is not None) != has_zone:
                 raise JobError(self._mismatch(value))
-        elif isinstance(value, str):
-            if has_zone:
-                self._check_not_naive(value)
-            elif (offset := _OFFSET.search(value)) and offset[1].strip("0:"):
+        elif isinstance(value, str) and not has_zone:  # a string may rely on the session's zone
+            if (offset := _OFFSET.search(value)) and offset[1].strip("0:"):
                 raise JobError(self._mismatch(value))
         elif isinstance(value, timedelta) and self.type.name == "time":
             return (datetime.min + timedelta(0, value.seconds, value.microseconds)).time()
         return value
-
-    def _check_not_naive(self, text: str) -> None:
-        # Readers return times with nanoseconds as strings. Other strings may rely on the session's
-        # time zone on purpose.
-        if _ENDS_IN_NANOSECONDS.search(text):
-            raise JobError(self._mismatch(text))
 
     def _mismatch(self, value: object) -> str:
         article = "a" if self.type.name.endswith("tz") else "no"

@@ -67,25 +67,21 @@ def times_in(column: Any) -> list[Any]:
     return [times for part in parts for times in times_in(part)]
 
 
-def forms(rules: times.TimeRules) -> list[Form]:
-    """Return the forms that a column tries in turn, before it falls back to "text"."""
-    if rules.in_pandas:
-        return ["pandas"]
-    return ["python"] if rules.are_old else ["python", "pandas"]
-
-
 def form_of(chunks: Iterable[Any], rules: times.TimeRules) -> Form:
     """Return the first form that represents all times in a column exactly."""
     leaves = [leaf for chunk in chunks for leaf in times_in(chunk)]
-    exact = (form for form in forms(rules) if all(is_exact(leaf, form) for leaf in leaves))
-    return next(exact, "text")
+    forms: list[Form] = ["pandas"] if rules.in_pandas else ["python", "pandas"]
+    for form in forms[:1] if rules.are_old else forms:
+        if all(is_exact(leaf, form) for leaf in leaves):
+            return form
+    return "text"
 
 
 def is_exact(column: Any, form: Form = "python") -> bool:
     """Return whether Python's (or pandas') types hold every time in a flat column exactly."""
     if form == "pandas" and not find_spec("pandas"):
         return False
-    if form == "pandas" and has_pandas_nanoseconds(column.type):
+    if form == "pandas" and _is_for_pandas(column.type) and column.type.unit == "ns":
         return bool(pyarrow.compute.min(column.view("int64")).as_py() != _NOT_A_TIME)
     try:
         plain = column.cast(_python_type(column.type))
@@ -130,7 +126,7 @@ def values(column: Any, form: Form = "python") -> list[Any]:
         return [None if count is None else text(count) for count in counts]
     if form == "text":
         return [_value(scalar, _text) for scalar in column]
-    if form == "pandas" and has_pandas_nanoseconds(column.type):
+    if form == "pandas" and _is_for_pandas(column.type) and column.type.unit == "ns":
         return column.to_pylist()  # type: ignore[no-any-return]
     if form == "pandas":
         return [_value(scalar, _pandas_time) for scalar in column]
@@ -193,11 +189,6 @@ def _time(scalar: Any) -> Any:
 
 def _is_for_pandas(kind: Any) -> bool:
     return bool(types.is_timestamp(kind) or types.is_duration(kind))
-
-
-def has_pandas_nanoseconds(kind: Any) -> bool:
-    """Return whether a type has nanoseconds, and pandas has a class for its values."""
-    return _is_for_pandas(kind) and kind.unit == "ns"
 
 
 def _pandas_time(scalar: Any) -> Any:

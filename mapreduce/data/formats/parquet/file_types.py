@@ -13,14 +13,12 @@ from mapreduce.data.formats.arrow.travelling_types import hint_for, hinted_colum
 class FileTypes:
     """The known types (`mapreduce.columns.known_types`) of a `pyarrow.parquet.ParquetFile`.
 
-    `row_type` is a struct of the selected columns, and `texts` names those whose times become
-    strings. `unread` names the columns that are skipped and filled with None.
+    `row_type` is a struct of the selected columns. `unread` names those that are skipped and
+    filled with None.
     """
 
-    def __init__(
-        self, file: Any, row_type: Any, texts: Collection[str], unread: Collection[str]
-    ) -> None:
-        hint = hint_for((field for field in row_type if field.name not in unread), texts)
+    def __init__(self, file: Any, row_type: Any, unread: Collection[str]) -> None:
+        hint = hint_for(field for field in row_type if field.name not in unread)
         listings = categories.listings_of_file(file.metadata.metadata)
         orders = {name: listings[name] for name in hint.schema if name in listings}
         self._hint = replace(hint, orders=orders)
@@ -29,14 +27,14 @@ class FileTypes:
         self.of_tables = ColumnTypes([Hint(in_utc=hint.in_utc)])
         """The known types to send with Arrow tables: only what their schema does not show."""
 
-    def known(self, batch: Any = None) -> ColumnTypes:
-        """Return the known types, including the category orders found in `batch`."""
+    def known(self, batch: Any = None, texts: Collection[str] = ()) -> ColumnTypes:
+        """Return the known types, with a batch's category orders and its time strings `texts`."""
         own = {} if batch is None else categories.listings_in(batch)
-        if not own:
+        if not own and not texts:
             return self._types
-        return replace(
-            self._types, hints=[replace(self._hint, orders={**self._hint.orders, **own})]
-        )
+        strings = hinted_columns(self._hint, texts)
+        hint = replace(self._hint, texts=strings, orders={**self._hint.orders, **own})
+        return replace(self._types, hints=[hint])
 
     def with_orders(self, batch: Any) -> Any:
         """Restore in a record batch the ordered categories that the file's footer lists."""

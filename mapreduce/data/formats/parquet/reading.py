@@ -1,7 +1,7 @@
 """Reads Parquet files. `mapreduce.data.formats.parquet` describes the format."""
 
 import functools
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any, ClassVar, Literal, NamedTuple
 
@@ -73,14 +73,14 @@ class ReadParquet(ReadFormat):
         """
         import mapreduce.data.formats.parquet.encoded_strings as encoded_strings
         from mapreduce.data.formats.arrow import periods
-        from mapreduce.data.formats.parquet.times import check_zones, inexact_columns, text_columns
+        from mapreduce.data.formats.parquet.times import check_zones, text_columns
 
         file, selection, reopen = self._opened(part, reader, wanted, as_tables=False)
-        if file.metadata.num_rows and not any(groups_in(file, part)):
-            # No row group begins in this slice. Return early, because deciding how to
-            # represent times may read many pages.
+        with explained(part):
+            types = self._file_types(file, selection)
+        if not (file.metadata.num_rows and any(groups_in(file, part))):
             if not self.pairs:
-                yield Batch([]).with_types(self._file_types(file, selection, set()).known())
+                yield Batch([]).with_types(types.known())
             return
         if not part.is_literal:
             stored = selection.stored
@@ -91,17 +91,7 @@ class ReadParquet(ReadFormat):
         if self.times != "text":
             check_zones(part.path, file, selection.stored)
         with explained(part):
-            if self.times == "text":
-                forms = text_columns(file, selection.stored)
-            else:
-                rules = TimeRules(self.times == "pandas", part.predates_version_6)
-                forms = inexact_columns(file, rules, selection.stored)
-            types = self._file_types(file, selection, {n for n in forms if forms[n] == "text"})
-        known = types.known()
-        if self.pairs:
-            known = ColumnTypes([Hint(texts=known.time_strings)])
-        if known and not file.metadata.num_rows:
-            yield Batch([]).with_types(known)
+            texts = text_columns(file, self.times, selection.stored, part.predates_version_6)
         as_tables = wanted.as_tables and not self.pairs
         decode = None
         if as_tables and wanted.encoded:
@@ -112,12 +102,10 @@ class ReadParquet(ReadFormat):
                     decode = functools.partial(encoded_strings.decode_long, chosen=keys)
             wanted = wanted._replace(encoded=tuple(keys))
         for rows, batch in _batches(file, part, selection, as_tables=as_tables, decode=decode):
-            own_types = types.known(batch) if known and not self.pairs else known
             if as_tables:
-                for records in self._items(part, batch, forms, rows, wanted):
-                    yield records.with_types(own_types)
+                yield from self._items(part, batch, types, texts, rows, wanted)
             else:
-                yield self._records(part, batch, forms, rows).with_types(own_types)
+                yield self._records(part, batch, types, texts, rows)
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[Batch]:
         """Read a slice as Arrow tables, limited to the option `columns` if that is set."""
@@ -125,7 +113,7 @@ class ReadParquet(ReadFormat):
 
         file, selection, _ = self._opened(part, reader, as_tables=True)
         with explained(part):
-            types = self._file_types(file, selection, set())
+            types = self._file_types(file, selection)
         for rows, batch in _batches(file, part, selection, as_tables=True):
             table = pyarrow.Table.from_batches([types.with_orders(batch)])
             yield TableBatch(table, rows.__iter__).with_types(types.of_tables)
@@ -155,11 +143,10 @@ class ReadParquet(ReadFormat):
             for field in selection.of(empty).schema
         )
 
-    def _file_types(self, file: Any, selection: "_Selection", texts: set[str]) -> Any:
+    def _file_types(self, file: Any, selection: "_Selection") -> Any:
         from mapreduce.data.formats.parquet.file_types import FileTypes
 
-        row_type = self._row_type(file, selection)
-        return FileTypes(file, row_type, texts, selection.unread)
+        return FileTypes(file, self._row_type(file, selection), selection.unread)
 
     def _opened(
         self, part: Slice, reader: Reader, wanted: Wanted = ALL, *, as_tables: bool
@@ -196,33 +183,42 @@ class ReadParquet(ReadFormat):
             return file, selection._replace(in_utc=in_utc(file)), open_file
 
     def _items(
-        self, part: Slice, batch: Any, forms: Mapping[str, Any], rows: range, wanted: Wanted
+        self, part: Slice, batch: Any, types: Any, texts: set[str], rows: range, wanted: Wanted
     ) -> Iterator[Batch]:
         """Convert a record batch to one `ItemBatch` if possible, or else to batches of rows."""
         from mapreduce.data.formats.arrow.table_sizes import object_bytes
 
         try:
-            if forms:
-                raise columnar.arrays.has_inexact_times(min(forms))
+            if texts:
+                raise columnar.arrays.has_inexact_times(min(texts))
             in_pandas = self.times == "pandas"
             table = columnar.arrays.rows_in(batch, in_pandas=in_pandas, encoded=wanted.encoded)
         except NeedsRows as reason:
             wanted.note(reason.args)
             size = min(BATCH_ROWS, fitting(len(rows), object_bytes(batch)))
             slices = (slice(start, start + size) for start in range(0, len(rows), size))
-            return (self._records(part, batch[some], forms, rows[some]) for some in slices)
-        return iter([ItemBatch(table.with_layout((Same(None), table.layout)), rows.__iter__)])
+            return (self._records(part, batch[some], types, texts, rows[some]) for some in slices)
+        items = ItemBatch(table.with_layout((Same(None), table.layout)), rows.__iter__)
+        return iter([items.with_types(types.known(batch))])
 
-    def _records(self, part: Slice, batch: Any, forms: Mapping[str, Any], rows: range) -> Batch:
+    def _records(self, part: Slice, batch: Any, types: Any, texts: set[str], rows: range) -> Batch:
+        """Convert a record batch to rows. The times in the columns `texts` become strings."""
+        from mapreduce.data.formats.arrow.columns import form_of, values
+
         try:
+            names = batch.schema.names
+            rules = TimeRules(self.times == "pandas")
+            forms = [
+                "text" if name in texts else form_of([column], rules)
+                for name, column in zip(names, batch.columns)
+            ]
+            known = types.known(batch, [name for name, f in zip(names, forms) if f == "text"])
+            tuples = list(zip(*map(values, batch.columns, forms))) if names else [()] * len(rows)
             if self.pairs:
-                return Batch(
-                    _as_pairs(
-                        part, _rows(batch, forms, self.times), batch.num_columns, self.key_fields
-                    )
-                )
+                pairs = _as_pairs(part, tuples, len(names), self.key_fields)
+                return Batch(pairs).with_types(ColumnTypes([Hint(texts=known.time_strings)]))
             as_dicts = functools.partial(dicts_of, _unique_names(part, batch))
-            return Batch(_rows(batch, forms, self.times), rows.__iter__, as_dicts)
+            return Batch(tuples, rows.__iter__, as_dicts).with_types(known)
         except BadRecord:
             raise
         except (ValueError, KeyError, OverflowError, NotImplementedError) as error:
@@ -341,16 +337,6 @@ def _batches(
 def _table_rows(row_group: Any) -> int:
     """Return how many rows of this row group to put in each table."""
     return min(TABLE_ROWS, fitting(row_group.num_rows, row_group.total_byte_size, TABLE_BYTES))
-
-
-def _rows(batch: Any, forms: Mapping[str, Any], times: str) -> list[Any]:
-    """Convert a record batch to tuples. `forms` lists the columns with unusual times."""
-    from mapreduce.data.formats.arrow.columns import values
-
-    named = zip(batch.schema.names, batch.columns)
-    usual = "pandas" if times == "pandas" else "python"
-    columns = [values(column, forms.get(name, usual)) for name, column in named]
-    return list(zip(*columns)) if columns else [()] * batch.num_rows
 
 
 def _unique_names(part: Slice, batch: Any) -> list[str]:

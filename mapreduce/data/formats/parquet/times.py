@@ -1,23 +1,15 @@
-"""Decides which time columns of a Parquet file Python's types can represent exactly.
-
-A column has one Python type throughout a file (`mapreduce.data.formats.arrow.columns`), so a
-value in the last row can determine the type of the first. Usually the statistics in the
-footer suffice. Otherwise the undecided columns are scanned, until an inexact value is found.
-"""
+"""Examines the time columns of a Parquet file: their zones, and the range of their values."""
 
 import functools
-import itertools
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 import pyarrow
 
 from mapreduce.data.formats.arrow import columns, naive_utc
-from mapreduce.data.formats.arrow.times import TimeRules
 from mapreduce.errors import BadRecord
 
 SCAN_ROWS = 1 << 16
-Forms = Mapping[str, columns.Form]
 
 
 class _Leaf(NamedTuple):
@@ -30,34 +22,17 @@ class _Leaf(NamedTuple):
     is_int96: bool
 
 
-def inexact_columns(file: Any, rules: TimeRules, chosen: Sequence[str] | None) -> Forms:
-    """Return the form of each `chosen` column (None for all) that can't have the usual types."""
-    forms: dict[str, columns.Form] = {}
-    for form, fallback in itertools.pairwise([*columns.forms(rules), "text"]):
-        chosen = sorted(_inexact(file, _leaves(file, chosen), form))
-        forms |= dict.fromkeys(chosen, fallback)
-    return forms
+def text_columns(file: Any, times: str, chosen: Sequence[str] | None, is_old: bool) -> set[str]:
+    """Return which of the `chosen` columns (None for all) are strings throughout the file.
 
-
-def text_columns(file: Any, chosen: Sequence[str] | None) -> Forms:
-    """Return the forms with which all times in the `chosen` columns are read as strings."""
-    return {leaf.column: "text" for leaf in _leaves(file, chosen)}
-
-
-def _inexact(file: Any, leaves: Sequence[_Leaf], form: columns.Form) -> set[str]:
-    is_exact = functools.partial(columns.is_exact, form=form)
-    statistics = {leaf: _statistics(file, leaf) for leaf in leaves}
-    inexact = {leaf.column for leaf in leaves if not is_exact(_all_ends(leaf, statistics[leaf]))}
-    if form == "pandas":  # pandas' types hold all nanoseconds, so no scan is needed for them
-        leaves = [leaf for leaf in leaves if not columns.has_pandas_nanoseconds(leaf.kind)]
-    for group in range(file.num_row_groups):
-        undecided = [
-            leaf
-            for leaf in leaves
-            if leaf.column not in inexact and not _ends_decide(leaf, statistics[leaf][group])
-        ]
-        inexact.update(_failing(is_exact, file, group, undecided))
-    return inexact
+    Below plan version 6 (`is_old`), one value that needs a string decides for its whole column.
+    """
+    if times == "text":
+        return {leaf.column for leaf in _leaves(file, chosen)}
+    leaves = _leaves(file, chosen) if is_old else []
+    is_exact = functools.partial(columns.is_exact, form="pandas" if times == "pandas" else "python")
+    groups = range(file.num_row_groups)
+    return {name for group in groups for name in _failing(is_exact, file, group, leaves)}
 
 
 def check_zones(path: str, file: Any, chosen: Sequence[str] | None) -> None:
@@ -119,44 +94,6 @@ def _leaf_types(kind: Any) -> list[Any]:
         return [kind] * len(_leaf_types(kind.storage_type))
     fields = map(kind.field, range(kind.num_fields))
     return [leaf for field in fields for leaf in _leaf_types(field.type)] or [kind]
-
-
-# Statistics --------------------------------------------------------------------------------------
-
-_Ends = tuple[int, ...] | None
-"""The minimum and maximum of a leaf in a row group; () if all are null, None if unknown."""
-
-
-def _statistics(file: Any, leaf: _Leaf) -> list[_Ends]:
-    """Return a leaf's minimum and maximum in each row group."""
-    groups = map(file.metadata.row_group, range(file.num_row_groups))
-    return [_ends(leaf, group.column(leaf.place)) for group in groups]
-
-
-def _ends(leaf: _Leaf, chunk: Any) -> _Ends:
-    stats = chunk.statistics
-    if stats is None:
-        return None
-    if stats.has_null_count and stats.null_count == chunk.num_values:
-        return ()
-    has_arrows_integers = chunk.physical_type == f"INT{leaf.kind.bit_width}"
-    return (stats.min_raw, stats.max_raw) if stats.has_min_max and has_arrows_integers else None
-
-
-def _all_ends(leaf: _Leaf, statistics: Sequence[_Ends]) -> Any:
-    counts = [count for ends in statistics for count in ends or ()]
-    return columns.of_integers(counts, leaf.kind.bit_width).view(leaf.kind)
-
-
-def _ends_decide(leaf: _Leaf, ends: _Ends) -> bool:
-    """Return whether an exact minimum and maximum imply that all values are exact.
-
-    They don't for nanosecond columns, where values between them may not be whole microseconds.
-    """
-    return ends is not None and (getattr(leaf.kind, "unit", "") != "ns" or len(set(ends)) < 2)
-
-
-# Pages -------------------------------------------------------------------------------------------
 
 
 def _failing(

@@ -128,8 +128,6 @@ def expected(db, family, column, value):
     """Return what a column must store, or `...` if any result is acceptable."""
     is_array = column.endswith("[]") or column == "quantities"
     elements = value if is_array and isinstance(value, list) else [value]
-    if family == "zoned" and value == NANOSECONDS:
-        return REFUSED  # readers return naive times with nanoseconds in this form
     if family in ("integer", "text", "boolean") and is_array == isinstance(value, list):
         elements = [None if is_nan(element) else element for element in elements]
         value = elements if is_array else elements[0]
@@ -196,13 +194,6 @@ def test_other_strings_are_left_to_postgres(db):
     commit(db, "create table t (n timestamp)")
     for text in "2026-03-01", "2026-03-01T12:00Z", "2026-03-01 12:00-00", "12:00 2026-03-01":
         assert loaded(db, text) == inserted(db, text)
-
-
-def test_nanoseconds_without_an_offset_are_refused_by_a_zoned_column(db):
-    commit(db, "create table t (n timestamptz)")
-    rows(f"{NANOSECONDS}Z", "2026-03-01 12:00:00.123456").write_database(db, "t", **INLINE)
-    with pytest.raises(JobError, match="has a time zone, unlike the value"):
-        rows(NANOSECONDS).write_database(db, "t", append=True, **INLINE)
 
 
 def test_negative_duration_with_nanoseconds_is_loaded(db):

@@ -4,7 +4,6 @@ import io
 import random
 import zipfile
 from collections.abc import Callable, Iterator
-from datetime import datetime
 from typing import Any
 
 import fsspec
@@ -12,7 +11,6 @@ import pyarrow
 import pyarrow.parquet
 import pytest
 from fsspec.implementations.memory import MemoryFile
-from pandas import Timestamp
 
 from mapreduce import Dataset
 from mapreduce.data.formats.parquet import reading
@@ -185,10 +183,6 @@ def nanos(changed: dict[int, int]) -> Any:
     return counts("timestamp[ns]", *(changed.get(at, count) for at, count in enumerate(MICROS)))
 
 
-def micros(changed: dict[int, int]) -> Any:
-    return nanos(changed).view(pyarrow.timestamp("us"))
-
-
 def nested(column: Any) -> Any:
     """Wrap each timestamp in a map, inside a struct that also contains a number."""
     maps = pyarrow.MapArray.from_arrays(range(len(column) + 1), ["at"] * len(column), column)
@@ -203,49 +197,15 @@ def parquet(columns: dict[str, Any], **options: Any) -> bytes:
     return sink.getvalue()
 
 
-def kind_of(value: Any) -> type:
-    return type(value["map"][0][1] if isinstance(value, dict) else value)
-
-
-LAST, FAR = len(MICROS) - 1, 2**62
-SETTLED: dict[str, tuple[Callable[[], Any], type, dict[str, Any]]] = {
-    "microseconds": (lambda: micros({}), datetime, {}),
-    "nested microseconds": (lambda: nested(micros({})), datetime, {}),
-    "the year 9999": (lambda: micros({LAST: 253_402_300_799_000_000}), datetime, {}),
-    "nanoseconds in the last maximum": (lambda: nanos({LAST: FAR + 1}), Timestamp, {}),
-    "nanoseconds in the last minimum": (lambda: nested(nanos({LAST: 1})), Timestamp, {}),
-    "nanoseconds in the second group": (lambda: nanos({ROWS + 5: MICROS[ROWS] + 1}), Timestamp, {}),
-    "no statistics": (lambda: nanos({5: 1}), Timestamp, {"write_statistics": False}),
-    "one time in a group": (
-        lambda: counts("timestamp[ns]", *(at // ROWS * 1000 for at in range(len(MICROS)))),
-        datetime,
-        {},
-    ),
-}
-
-
-@pytest.mark.max_cases(slow=4)
-@pytest.mark.parametrize("name", SETTLED)
-def test_timestamp_scan_stops_once_python_type_is_known(name: str, remote: Remote) -> None:
-    column, kind, options = SETTLED[name]
-    dataset = remote.put("a.parquet", parquet({"time": column()}, **options))
-    first = dataset.take(2, **INLINE)
-    assert remote.share_of_pages() < 0.1
-    assert kind_of(first[0]["time"]) is kind
-    assert first == dataset.collect(**INLINE)[:2]
-
-
 @pytest.mark.parametrize("options", [{}, INT96])
 @pytest.mark.parametrize("is_nested", [False, True])
-@pytest.mark.parametrize(("odd", "kind"), [(0, datetime), (1, Timestamp)])
-def test_scan_for_nanoseconds_fetches_only_the_timestamp_column(
-    odd: int, kind: type, is_nested: bool, options: dict[str, Any], remote: Remote
+def test_take_fetches_at_most_the_timestamps_of_later_row_groups(
+    is_nested: bool, options: dict[str, Any], remote: Remote
 ) -> None:
-    times = nanos({LAST - 1: MICROS[LAST - 1] + odd})
+    times = nanos({len(MICROS) - 2: 1})
     columns = {"time": nested(times) if is_nested else times, "text": ["x" * 200] * len(MICROS)}
-    (first,) = remote.put("a.parquet", parquet(columns, **options)).take(1, **INLINE)
-    assert kind_of(first["time"]) is kind
-    assert remote.share_of_pages() < 0.2
+    assert remote.put("a.parquet", parquet(columns, **options)).take(1, **INLINE)
+    assert remote.share_of_pages() < (0.2 if options else 0.1)
 
 
 @pytest.mark.parametrize("options", [{}, INT96])
@@ -254,13 +214,6 @@ def test_unselected_timestamp_column_is_not_scanned(
 ) -> None:
     content = parquet({"number": MICROS, "time": nanos({})}, **options)
     assert remote.put("a", content, "parquet:columns=number").take(1, **INLINE) == [{"number": 0}]
-    assert remote.share_of_pages() < 0.1
-
-
-def test_row_groups_with_nulls_only_are_not_scanned(remote: Remote) -> None:
-    times = counts("timestamp[ns]", 0, *[None] * LAST)
-    dataset = remote.put("a.parquet", parquet({"time": times}))
-    assert dataset.take(1, **INLINE) == [{"time": datetime(1970, 1, 1)}]
     assert remote.share_of_pages() < 0.1
 
 

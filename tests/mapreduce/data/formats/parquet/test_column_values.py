@@ -13,10 +13,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from pandas import Timedelta, Timestamp
 
-from mapreduce.data.formats.parquet import reading, times, writing
+from mapreduce.data.formats.parquet import reading, writing
+from mapreduce.data.slices import Slice
 from mapreduce.errors import BadRecord
 from tests.mapreduce.data.formats.parquet.sample_files import counts, file_of
-from tests.mapreduce.data.formats.reads import decoded, encoded, read
+from tests.mapreduce.data.formats.reads import BytesReader, decoded, encoded, read
 
 BERLIN = ZoneInfo("Europe/Berlin")
 
@@ -84,24 +85,19 @@ def test_unknown_time_zone_is_an_error_unless_times_are_read_as_text(unit: str) 
     assert text.endswith("+00:00")
 
 
-def test_nanosecond_value_in_a_later_batch_gives_the_whole_column_pandas_types(
-    monkeypatch: pytest.MonkeyPatch,
+@pytest.mark.parametrize(
+    ("column", "last"),
+    [(counts("timestamp[ns]", 0, 0, 1), Timestamp), (counts("date32", 0, 0, 2_932_897), str)],
+)
+@pytest.mark.parametrize("is_old", [False, True])
+def test_late_value_gives_the_whole_column_strings_only_in_stored_jobs(
+    column: Any, last: type, is_old: bool
 ) -> None:
-    monkeypatch.setattr(reading, "BATCH_ROWS", 10)
-    monkeypatch.setattr(times, "SCAN_ROWS", 25)
-    found = values(file_of(counts("timestamp[ns]", *[0] * 99, 1)))
-    assert set(map(type, found)) == {Timestamp}
-
-
-@pytest.mark.parametrize("has_statistics", [True, False])
-@pytest.mark.parametrize("odd", [-719_163, 2_932_897])
-def test_out_of_range_date_in_a_later_row_group_makes_the_column_strings(
-    odd: int, has_statistics: bool
-) -> None:
-    content = file_of(
-        counts("date32", 0, 0, 0, odd), row_group_size=2, write_statistics=has_statistics
-    )
-    assert set(map(type, values(content))) == {str}
+    content = file_of(column, row_group_size=2)
+    part = Slice("file", 0, len(content), predates_version_6=is_old)
+    batches = reading.ReadParquet().read(part, BytesReader(content))
+    kinds = [type(row["c0"]) for batch in batches for _, row in batch.pairs]
+    assert (kinds[0] is str, kinds[-1]) == (is_old, str if is_old else last)
 
 
 @pytest.mark.parametrize("nanosecond", [0, 1])
