@@ -45,7 +45,6 @@ MOVED = {
     "canonical": "values.canonical",
     "checks": "features.checks",
     "data.borders": "engine.shuffle.borders",
-    "data.fields": "dataset.csv_types",
     "data.map_output": "engine.shuffle.map_output",
     "data.ordering": "engine.shuffle.ordering",
     "data.pieces": "engine.shuffle.pieces",

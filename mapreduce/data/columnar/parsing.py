@@ -77,6 +77,11 @@ def among(texts: Column, wanted: Sequence[str]) -> list[str]:
     return list(map(str, texts.filter(is_wanted).unique()))
 
 
+def matching(texts: Column, pattern: str) -> Column:
+    """Return the strings of a column in which a pattern is found."""
+    return texts.filter(pyarrow.compute.match_substring_regex(texts, pattern))
+
+
 def has_signs(texts: Column, signs: str) -> bool:
     """Return whether a column without nulls contains any of the characters `signs`."""
     content = strings.content(texts)

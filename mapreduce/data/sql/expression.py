@@ -39,6 +39,8 @@ class Expression:
     """True to refuse durations with nanoseconds. Jobs stored before plan version 5 don't."""
     differences: tuple[tuple[Path, ...], ...] = ()
     """The operands of each subtraction, with () for an operand that is not a field."""
+    sized: tuple[str, ...] = ()
+    """The fields whose width as integers may change the result, as in `hash(id)`."""
 
     @property
     def fields(self) -> Mapping[str, Paths]:

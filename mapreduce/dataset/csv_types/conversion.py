@@ -47,7 +47,8 @@ class Declaration(NamedTuple):
             return columnar.arrays.convert(self.name, column, self.converter()), []
         strings = columnar.parsing.with_nulls(column, sorted(self.nulls))
         if self.parse is str:
-            return strings, []
+            is_empty = strings.null_count == len(strings)  # SQL must not take these for strings
+            return columnar.arrays.nulls(len(strings)) if is_empty else strings, []
         if self.notation:
             notation = notations.BY_NAME[self.notation]
             strings = columnar.parsing.rewritten(strings, notation.to_plain, notation.signs)

@@ -1,13 +1,17 @@
 """Turns the sampled values of a field into its `FieldType`, with a remedy if it is unclear."""
 
 import contextlib
+import dataclasses
 import heapq
 from collections.abc import Callable, Iterable
 from datetime import datetime
 from decimal import Decimal
 from typing import Any
 
+import msgspec
+
 from mapreduce.columns import placeholders
+from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.dataset.csv_types import (
     declared_types,
@@ -18,6 +22,7 @@ from mapreduce.dataset.csv_types import (
     strict_types,
 )
 from mapreduce.dataset.csv_types.conversion import Declaration
+from mapreduce.dataset.csv_types.decimal_marks import DecimalMarks
 from mapreduce.dataset.csv_types.missing_values import MissingValues
 from mapreduce.dataset.csv_types.readings import Reading, Unclear
 from mapreduce.dataset.csv_types.remedies import Conversion
@@ -30,41 +35,67 @@ MAX_DATES = 10_000
 _DIGITS = str.maketrans("123456789", "111111111")
 
 
-def inferred(name: FieldName, sampled: FieldValues, missing: MissingValues) -> FieldType:
+def inferred(
+    name: FieldName, sampled: FieldValues, missing: MissingValues, marks: DecimalMarks
+) -> FieldType:
     """Return the type of a field that `types=` does not name."""
     if not (values := sampled.without(missing.of(name))):
         return unsampled(name)
-    match readings.infer(values):
+    choice = readings.infer(values)
+    is_doubted = isinstance(choice, Unclear) and not choice.has_dates
+    if is_doubted and (settled := marks.settled(name, values)):
+        choice = readings.infer(values, settled)
+    match choice:
+        case Reading() if choice.is_number and marks.may_be_pairs(values):
+            problem = (
+                "its commas may separate pairs, as other fields have decimal points: give read "
+                f"types={{{name!r}: float}} if it contains single numbers"
+            )
+            return FieldType(name, source_types.UNCLEAR_NUMBERS, problem=problem)
         case Reading(kind, notation):
             delimiters = "".join(sorted(values.delimiters)) if notation.name else ""
             zone = _placeholder(_some(values), kind.parse) if kind is strict_types.ZONED else ""
             is_date = notation in notations.OF_DATES
             separator = min(values.first()).lstrip(" 0123456789")[0] if is_date else ""
-            return FieldType(
-                name, kind.name, notation.name, delimiters, placeholder=zone, separator=separator
-            )
-        case Unclear() as unclear:
-            kind_name = (
-                source_types.UNCLEAR_DATES if unclear.has_dates else source_types.UNCLEAR_NUMBERS
-            )
-            problem = _problem(name, sampled, unclear, missing)
-            return FieldType(name, kind_name, marks=unclear.marks, problem=problem)
+            twins = _twins(values, choice.mark) if kind.source == "float" else ()
+            field = FieldType(name, kind.name, notation.name, delimiters, twins=twins)
+            return msgspec.structs.replace(field, placeholder=zone, separator=separator)
+        case Unclear(has_dates, nulls, reading):
+            unclear = source_types.UNCLEAR_DATES if has_dates else source_types.UNCLEAR_NUMBERS
+            problem = _problem(name, sampled, choice, missing)
+            among_commas = dataclasses.replace(values.without(nulls), delimiters={","})
+            may_differ = values.delimiters != {","} and not (reading and reading.mark == ".")
+            differs = may_differ and isinstance(readings.infer(among_commas), Reading)
+            return FieldType(name, unclear, marks=nulls, problem=problem, needs_delimiter=differs)
     return FieldType(name, source_types.STRING)
+
+
+def _twins(values: FieldValues, mark: str) -> tuple[str, ...]:
+    """Return two fractions in one file that differ only in their final zeros, if there are any."""
+    for of_file in values.by_file.values():
+        longer = {}
+        for text in sorted(set(of_file.matching(rf"[{mark}]\d+0$"))):
+            shortest = max(len(text.rstrip("0")), text.index(mark) + 2)
+            longer |= {text[:length]: text for length in range(shortest, len(text))}
+        if longer and (shorter := of_file.among(longer)):
+            return shorter[0], longer[shorter[0]]
+    return ()
 
 
 def unsampled(name: FieldName) -> FieldType:
     problem = f"the sample had no value for it: give read a type, as in types={{{name!r}: float}}"
-    return FieldType(name, source_types.UNSAMPLED, problem=problem)
+    return FieldType(name, strict_types.UNKNOWN.name, problem=problem)
 
 
-def declared(field: Declaration, sampled: FieldValues, kind: Any) -> FieldType:
+def declared(field: Declaration, sampled: FieldValues, kind: Any, marks: DecimalMarks) -> FieldType:
     """Return the notation of a declared field. Raises `JobError` if its values fit two."""
     name, nulls, parse, *_ = field
     has_dates = kind in declared_types.DATE_TYPES
     if not (has_dates or kind in declared_types.NUMBER_TYPES):
         return FieldType(name, source_types.DECLARED)
     values = sampled.without(nulls)
-    if notation := readings.declared_notation(values, parse, has_dates=has_dates):
+    notation = readings.declared_notation(values, parse, has_dates=has_dates)
+    if notation := notation or (None if has_dates else marks.settled(name, values)):
         parse = notations.parser(notation.name, parse)
         placeholder = ""
         if kind is Decimal:
@@ -101,6 +132,12 @@ def _problem(
     name: FieldName, sampled: FieldValues, unclear: Unclear, missing: MissingValues
 ) -> str:
     """Explain why a field is unclear, and advise an argument that changes no other field."""
+    if unclear.odd:
+        remedy = f"a function for {name!r} in `types` that reads such cells"
+        if reading := unclear.without_marks:
+            declared = f"types={{{name!r}: {reading.type.source}}}"
+            remedy = f'{declared} and on_error="reject" to drop their rows, {remedy}'
+        return f"a few cells such as {shown(unclear.odd[0])} don't fit: give read {remedy}"
     marks = " and ".join(map(repr, unclear.marks))
     if unclear.without_marks and missing.listed is None:
         advice = missing.advice(name, unclear.marks)
@@ -114,7 +151,7 @@ def _problem(
     elif unclear.has_dates:
         conversions = remedies.of_dates(sorted(set(values))[:MAX_DATES])
     elif reading:
-        has_point = reading.notation is not notations.DECIMAL_COMMA
+        has_point = reading.mark == "."
         conversions = remedies.of_numbers(examples, reading.type.source, has_point=has_point)
     else:
         conversions = remedies.of_numbers(examples, "float")

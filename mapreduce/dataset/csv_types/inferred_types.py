@@ -14,11 +14,11 @@ from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.base.operations import Items, OnTables, Operation, TypesAround
-from mapreduce.dataset.csv_types import notations, own_strings, remedies
+from mapreduce.dataset.csv_types import notations, own_strings, remedies, strict_types
 from mapreduce.dataset.csv_types.conversion import MAX_COLUMNS, Converter, Declaration
 from mapreduce.dataset.csv_types.missing_values import ByField, MissingValues
 from mapreduce.dataset.csv_types.spellings import Spellings
-from mapreduce.dataset.csv_types.strict_types import BY_NAME, DATE, FIRST_NULLS, FLOAT, INT, NAIVE
+from mapreduce.dataset.csv_types.strict_types import BY_NAME, FIRST_NULLS, FLOAT, UNKNOWN
 from mapreduce.errors import JobError
 
 MAX_CACHED = 1 << 17
@@ -94,7 +94,7 @@ class Inferred(Operation):
     def apply(self, items: Items, context: Context) -> Items:
         path = None
         is_csv = False
-        converters: dict[FieldName, Converter] = {}
+        converter_of = functools.cache(self._converter)
         remembered = set(self.remembered)
         by_shape: dict[object, tuple[list[tuple[Any, Converter]], list[Any]]] = {}
         for row in items:
@@ -110,11 +110,7 @@ class Inferred(Operation):
             if shape not in by_shape:
                 if len(by_shape) == MAX_SHAPES:
                     by_shape.clear()
-                fields = self._declarations(row)
-                converters |= {
-                    f.name: self._converter(f) for f in fields if f.name not in converters
-                }
-                of_row = [(field.name, converters[field.name]) for field in fields]
+                of_row = [(field.name, converter_of(field)) for field in self._declarations(row)]
                 by_shape[shape] = of_row, [name for name, _ in of_row if name in remembered]
             of_row, recorded = by_shape[shape]
             names = recorded and [name for name in recorded if _is_text(row[name])]
@@ -161,6 +157,7 @@ class Inferred(Operation):
         fields = []
         for name in names:
             nulls = other_nulls if name in self.types else string_nulls
+            nulls = string_nulls | {""} if self.types.get(name) == UNKNOWN.name else nulls
             nulls = nulls.union(field_nulls[name]) if name in field_nulls else nulls
             if name in self.types:
                 kind = BY_NAME[self.types[name]]
@@ -194,11 +191,11 @@ class Inferred(Operation):
         kind = BY_NAME[self.types[name]]
         notation = notations.BY_NAME[dict(self.notations).get(name, "")]
         plain = notation.to_plain(text) or ""
-        is_number = kind.source in (INT.source, FLOAT.source)
+        is_number = kind.source in ("int", "float")
         may_be_grouped = notation is notations.PLAIN and notations.THOUSANDS.fullmatch(text)
         if is_number and FLOAT.accepts(plain) and not may_be_grouped:
             remedy = f"types={{{name!r}: float}}, or "
-        elif kind is DATE and NAIVE.accepts(plain):
+        elif kind is strict_types.DATE and strict_types.NAIVE.accepts(plain):
             remedy = f"types={{{name!r}: datetime.datetime}}, or "
         elif is_number and notation is notations.PLAIN and notations.ANY_NUMBER.fullmatch(text):
             remedy = f"{remedies.advice(name, remedies.of_numbers([text], 'float'))}, or "

@@ -43,10 +43,10 @@ class Notation(NamedTuple):
 def _numbers(name: str, *, group: str, point: str) -> Notation:
     # The limit of 15 digits keeps the whole part exact in a float.
     whole = rf"0|[1-9]\d{{0,14}}|[1-9]\d{{0,2}}(?:[{group}]\d{{3}}){{1,4}}"
-    matches = re.compile(rf" *-?(?:{whole})(?:[{point}]\d+)?(?:[eE][+-]?\d\d?)? *", re.A).fullmatch
+    pattern = re.compile(rf" *[-+]?(?:{whole})(?:[{point}]\d+)?(?:[eE][+-]?\d\d?)? *", re.ASCII)
 
     def to_plain(text: str) -> str | None:
-        return text.replace(group, "").replace(point, ".") if matches(text) else None
+        return text.replace(group, "").replace(point, ".") if pattern.fullmatch(text) else None
 
     return Notation(name, to_plain, group + point)
 
@@ -108,6 +108,12 @@ _DATE_PARTS = {
 }
 _LOCAL = re.compile(r"(?P<year>\d{4})-(?P<month>\d\d)-(?P<day>\d\d)(?P<time>[ :.\d]*)")
 """Matches a plain date or time without a zone, which no regional notation has."""
+
+
+def fits_both_marks(text: str) -> bool:
+    """Return whether a string such as 1,759 has two values, depending on the decimal mark."""
+    as_point = DECIMAL_POINT.to_plain(text)
+    return as_point is not None and DECIMAL_COMMA.to_plain(text) not in (None, as_point)
 
 
 def parser(notation_name: str, parse: Callable[[str], object]) -> Callable[[str], object]:

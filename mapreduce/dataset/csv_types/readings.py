@@ -1,11 +1,13 @@
 """Chooses the type and notation of a field from its sampled values.
 
 A field is *unclear* if its values are numbers or dates, but no single reading is certain. That is
-so if they fit two readings, have a notation that we don't read, or have a *mark* such as "-" in
-place of a missing value. An unclear field stays a string, and must not be ordered or added.
+so if they fit two readings, have a notation that we don't read, have a *mark* such as "-" in place
+of a missing value, or have a few *odd* cells such as "12 approx". An unclear field stays a string,
+and must not be ordered or added.
 """
 
 import re
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 from typing import Any, NamedTuple
 
@@ -21,15 +23,27 @@ from mapreduce.dataset.csv_types.notations import (
     Notation,
 )
 from mapreduce.dataset.csv_types.sampled import FieldValues
-from mapreduce.dataset.csv_types.strict_types import BOOL, DATE, FLOAT, INT, NAIVE, StrictType
+from mapreduce.dataset.csv_types.strict_types import (
+    BOOL,
+    DATE,
+    FLOAT,
+    INT,
+    NAIVE,
+    SIGNED,
+    StrictType,
+)
 
 MAX_MARKS = 2
-"""A field with more distinct strings that lack a digit is an ordinary string field."""
+"""How many distinct strings without a digit may be marks. Any others are odd cells."""
+NUMBERS_PER_ODD_CELL = 9
+"""A field with fewer numbers or dates for each odd cell is an ordinary string field."""
 
 _MARK = re.compile(r"\D*|#DIV/0!")
 _SIGN = re.compile(r"[.,]\d")
 _WRITTEN_FLOAT = re.compile(r"-?\d+\.(?:0|\d*[1-9])")
 _ISO_DATE = re.compile(r" *\d{4}-\d\d?-\d")
+_MAY_BE_NUMBER = r"^(?:(?:[A-Z]{0,2}\$|[^A-Za-z])[^b-df-ln-oq-z]*$| *\d{4}-)"
+"""A quick test that all numbers and dates pass, and most other strings fail."""
 _IP_ADDRESS = re.compile(r"\d{1,3}(?:\.(?:1\d\d|2[0-4]\d|25[0-5])){3}")
 
 
@@ -39,6 +53,15 @@ class Reading(NamedTuple):
     type: StrictType
     notation: Notation = PLAIN
 
+    @property
+    def is_number(self) -> bool:
+        return self.type.source in (INT.source, FLOAT.source)
+
+    @property
+    def mark(self) -> str:
+        """The decimal mark of numbers."""
+        return "," if self.notation is DECIMAL_COMMA else "."
+
 
 class Unclear(NamedTuple):
     """What is known about an unclear field."""
@@ -46,57 +69,97 @@ class Unclear(NamedTuple):
     has_dates: bool
     marks: tuple[str, ...] = ()
     without_marks: Reading | None = None
-    """The field's reading if the marks alone make the field unclear."""
+    """The field's reading if its marks and odd cells alone make the field unclear."""
+    odd: tuple[str, ...] = ()
 
 
-def infer(values: FieldValues) -> Reading | Unclear | None:
+def infer(values: FieldValues, settled: Notation | None = None) -> Reading | Unclear | None:
     """Choose the reading of a field that has values. Return None for a string field.
 
-    >>> infer(FieldValues({"9,5", "1.120,50"}, delimiters={";"})).notation.rewrite("1.120,50")
-    '1120.50'
-    >>> infer(FieldValues({"03/04/2024"})), infer(FieldValues({"71053", "85123A"}))
-    (Unclear(has_dates=True, marks=(), without_marks=None), None)
+    `settled` is the notation of numbers that other fields have shown.
+
+    >>> infer(FieldValues(Counter(["9,5", "1.120,50"]), delimiters={";"})).notation.rewrite("1,5")
+    '1.5'
+    >>> infer(FieldValues(Counter(["03/04/2024"]))).has_dates, infer(FieldValues(Counter(["7A"])))
+    (True, None)
     """
-    if reading := _only_reading(values):
+    if reading := _only_reading(values, settled):
         return reading
-    marks = set()
-    for text in values:
-        if _MARK.fullmatch(text):
-            marks.add(text)
-        elif not (ANY_NUMBER.fullmatch(text) or ANY_DATE.fullmatch(text) or _ISO_DATE.match(text)):
-            return None
-        if len(marks) > MAX_MARKS:
-            return None
-    rest = values.without(marks)
+    if (others := _other_cells(values)) is None:
+        return None
+    marks = sorted(sorted(filter(_MARK.fullmatch, others)), key=others.__getitem__)[-MAX_MARKS:]
+    odd = sorted(others.keys() - marks)
+    rest = values.without(others)
+    if NUMBERS_PER_ODD_CELL * sum(others[text] for text in odd) > len(rest):
+        return None
     if not _has_distinct(rest, max(1, len(marks))) or all(map(_IP_ADDRESS.fullmatch, rest)):
         return None
-    if marks and (reading := _only_reading(rest)):
-        return Unclear(reading.type not in (INT, FLOAT), tuple(sorted(marks)), reading)
-    if all(map(ANY_NUMBER.fullmatch, rest)):
-        return Unclear(False, tuple(sorted(marks)))
-    are_dates = all(ANY_DATE.fullmatch(text) or _ISO_DATE.match(text) for text in rest)
-    has_regional_dates = are_dates and any(map(ANY_DATE.fullmatch, rest))
-    return Unclear(True, tuple(sorted(marks))) if has_regional_dates else None
+    reading = _only_reading(rest, settled) if others else None
+    if not (reading or all(map(_is_number_or_date, rest))):
+        return None  # phone numbers
+    if (odd or not (reading or all(map(ANY_NUMBER.fullmatch, rest)))) and _is_sorted(rest, reading):
+        return None
+    has_numbers = reading.is_number if reading else any(map(ANY_NUMBER.fullmatch, rest))
+    return Unclear(not has_numbers, tuple(sorted(marks)), reading, tuple(odd))
 
 
-def _only_reading(values: FieldValues) -> Reading | None:
+def _is_number_or_date(text: str) -> bool:
+    return bool(ANY_NUMBER.fullmatch(text) or ANY_DATE.fullmatch(text) or _ISO_DATE.match(text))
+
+
+def _other_cells(values: FieldValues) -> Counter[str] | None:
+    """Count the marks and odd cells. Return None as soon as they are certainly too many."""
+    if not (max_numbers := len(values.matching(_MAY_BE_NUMBER))):
+        return None
+    others = Counter[str]()
+    min_odd = -MAX_MARKS
+    for text, count in values.counts():
+        if text in others or not _is_number_or_date(text.removeprefix("+")):
+            min_odd += text not in others if _MARK.fullmatch(text) else count
+            others[text] += count
+            if NUMBERS_PER_ODD_CELL * min_odd > max_numbers:
+                return None
+    return others
+
+
+def _is_sorted(values: FieldValues, reading: Reading | None) -> bool:
+    """Return whether numbers or dates have the same order as their strings."""
+    texts = sorted(set(values))
+    if reading:
+        parsed = [reading.type.parse(reading.notation.rewrite(text)) for text in texts]
+        return parsed == sorted(parsed)
+    shapes = {re.sub(r"\d", "1", text) for text in texts if not _ISO_DATE.match(text)}
+    return len(shapes) < 2 and not any("-" in text or ANY_DATE.fullmatch(text) for text in shapes)
+
+
+def _only_reading(values: FieldValues, settled: Notation | None = None) -> Reading | None:
     """Return the narrowest reading of the values, unless there is none or they fit two."""
+    if settled and (reading := _in_notation(values, settled)):
+        return reading
     if _is_ambiguous_beside_commas(values):
         return None
-    for kind in INT, FLOAT, BOOL, DATE, NAIVE, strict_types.ZONED:
-        if all(map(kind.accepts, values.to_check(kind.parse, kind.grammar))):
-            may_be_german = kind is FLOAT and _points_may_group(values)
-            return None if may_be_german and _are_grouped(values) else Reading(kind)
+    if reading := _in_notation(values, PLAIN):
+        may_be_german = reading.type.source == FLOAT.source and _points_may_group(values)
+        return None if may_be_german and _are_grouped(values) else reading
     if all(map(_IP_ADDRESS.fullmatch, values)):
         return None
     of_numbers = [DECIMAL_POINT] if values.delimiters == {","} else notations.OF_NUMBERS
     fitting = [n for n in (*of_numbers, *notations.OF_DATES) if all(map(n.accepts, values))]
     if len(fitting) != 1 or (fitting == [DECIMAL_COMMA] and _has_plain_file(values)):
         return None
-    [notation] = fitting
-    narrow, wide = (DATE, NAIVE) if notation in notations.OF_DATES else (INT, FLOAT)
-    is_narrow = all(map(narrow.accepts, map(notation.rewrite, values)))
-    return Reading(narrow if is_narrow else wide, notation)
+    return _in_notation(values, fitting[0])
+
+
+def _in_notation(values: FieldValues, notation: Notation) -> Reading | None:
+    """Return the narrowest type that reads all values in a notation."""
+    for kind in INT, FLOAT, *SIGNED, BOOL, DATE, NAIVE, strict_types.ZONED:
+        texts = values.to_check(kind.parse, kind.grammar) if notation is PLAIN else values
+        if all(kind.accepts(notation.to_plain(text) or "") for text in texts):
+            reading = Reading(kind, notation)
+            # Without a minus or a fraction, a plus begins a phone number.
+            is_code = kind in SIGNED and not values.matching(rf"^ *-|[{reading.mark}]\d")
+            return None if is_code else reading
+    return None
 
 
 def _points_may_group(values: FieldValues) -> bool:
@@ -113,14 +176,14 @@ def _is_ambiguous_beside_commas(values: FieldValues) -> bool:
     """Return whether only files with commas show the notation, which proves nothing for others."""
     if "," not in values.delimiters or not _points_may_group(values):
         return False
-    signed = (text for text in values.regional_strings() if _SIGN.search(text))
-    fit_both = (DECIMAL_COMMA.accepts(text) and DECIMAL_POINT.accepts(text) for text in signed)
+    signed = (text for file in values.regional_files() for text in file.matching(_SIGN.pattern))
+    fit_both = map(notations.fits_both_marks, signed)
     return next(fit_both, False) and all(fit_both)
 
 
 def _has_plain_file(values: FieldValues) -> bool:
     """Return whether a file may have decimal points, even though others have decimal commas."""
-    signs = values.signs_by_file.values()
+    signs = [set(filter(file.has_sign, ".,")) for file in values.regional_files()]
     return "," in values.delimiters or ({"."} in signs and any("," in of_file for of_file in signs))
 
 
@@ -130,7 +193,7 @@ def _are_grouped(texts: Iterable[str]) -> bool:
     for text in texts:
         if not DECIMAL_COMMA.accepts(text):
             return False
-        has_point = has_point or bool(THOUSANDS.fullmatch(text))
+        has_point = has_point or bool(THOUSANDS.fullmatch(text.removeprefix("+")))
     return has_point
 
 

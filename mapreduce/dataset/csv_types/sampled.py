@@ -1,6 +1,8 @@
 """The values that a sample has for one field."""
 
 import itertools
+import re
+from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -9,21 +11,21 @@ from mapreduce.data import columnar
 
 FIRST_VALUES = 30
 """How many values are tried one by one. They rule out most types, which saves a whole pass."""
+COUNTED_VALUES = 1 << 13
+"""How many values of an Arrow array are counted at a time, so that a search can end early."""
 
 
 @dataclass
 class FieldValues:
     """The sampled strings of one field, in all files. Iterating may repeat a string."""
 
-    strings: set[Any] = field(default_factory=set)
+    strings: Counter[Any] = field(default_factory=Counter)
     arrays: list[Any] = field(default_factory=list)
     """The strings that pyarrow has parsed."""
     delimiters: set[str] = field(default_factory=set)
     """The delimiters of the files that have the field."""
-    signs_by_file: dict[str, set[str]] = field(default_factory=dict)
-    """For each file that may have a decimal comma, whether its values contain "." and ","."""
-    regional: list[Any] = field(default_factory=list)
-    """The tuples and arrays of those files."""
+    by_file: dict[str, "FieldValues"] = field(default_factory=dict)
+    """The values of each file, including the missing values."""
     is_from_jobs: bool = False
     """True if jobs have written all sampled files."""
 
@@ -34,33 +36,48 @@ class FieldValues:
         else:
             self.arrays.append(values)
         self.delimiters.update(delimiter)
-        if delimiter not in ("", ","):
-            self.regional.append(values)
-            signs = self.signs_by_file.setdefault(path, set())
-            signs.update(sign for sign in {".", ","} - signs if _contains(values, sign))
+        if path:
+            self.by_file.setdefault(path, FieldValues()).add(values, delimiter=delimiter)
 
     def without(self, nulls: Collection[str]) -> "FieldValues":
         """Return a copy without None and the strings `nulls`."""
         arrays = [columnar.parsing.present_values(self.arrays, list(nulls))] if self.arrays else []
-        strings = self.strings - {None, *nulls}
+        strings = self.strings.copy()
+        for null in strings.keys() & {None, *nulls}:
+            del strings[null]
         return replace(self, strings=strings, arrays=list(filter(len, arrays)))
+
+    def matching(self, pattern: str) -> "FieldValues":
+        """Return the strings in which a pattern is found. Both Python and RE2 must accept it."""
+        search = re.compile(pattern).search
+        strings = Counter({text: n for text, n in self.strings.items() if text and search(text)})
+        arrays = (columnar.parsing.matching(array, pattern) for array in self.arrays)
+        return replace(self, strings=strings, arrays=list(filter(len, arrays)))
+
+    def counts(self) -> Iterator[tuple[str, int]]:
+        """Yield strings with the number of their cells. The counts of a repeated string add up."""
+        yield from self.strings.items()
+        for array in self.arrays:
+            for start in range(0, len(array), COUNTED_VALUES):
+                counted = array.slice(start, COUNTED_VALUES).value_counts()
+                yield from zip(*(column.to_pylist() for column in counted.flatten()))
 
     def among(self, texts: Collection[str]) -> list[str]:
         """Return those of `texts` that occur, in sorted order."""
         in_arrays = (columnar.parsing.among(array, list(texts)) for array in self.arrays)
-        return sorted(self.strings.intersection(texts).union(*in_arrays))
+        return sorted((self.strings.keys() & texts).union(*in_arrays))
 
-    def regional_strings(self) -> Iterator[str]:
-        """Yield the strings of the files that may have a decimal comma, including the nulls."""
-        for values in self.regional:
-            yield from filter(None, values if isinstance(values, tuple) else values.to_pylist())
+    def regional_files(self) -> list["FieldValues"]:
+        """Return the values of each file that may have a decimal comma."""
+        return [values for values in self.by_file.values() if values.delimiters != {","}]
 
     def has_sign(self, sign: str) -> bool:
         """Return whether any string contains the character `sign`."""
-        return any(_contains(values, sign) for values in (self.strings, *self.arrays))
+        in_arrays = (columnar.parsing.has_signs(array, sign) for array in self.arrays)
+        return sign in "".join(filter(None, self.strings)) or any(in_arrays)
 
-    def __bool__(self) -> bool:
-        return bool(self.strings or self.arrays)
+    def __len__(self) -> int:
+        return self.strings.total() + sum(map(len, self.arrays))
 
     def __iter__(self) -> Iterator[str]:
         yield from self.first()
@@ -77,9 +94,3 @@ class FieldValues:
         yield from self.strings
         for array in self.arrays:
             yield from array[:FIRST_VALUES].to_pylist()
-
-
-def _contains(values: Any, sign: str) -> bool:
-    if isinstance(values, tuple | set):
-        return sign in "".join(filter(None, values))
-    return columnar.parsing.has_signs(values, sign)

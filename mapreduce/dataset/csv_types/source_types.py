@@ -4,7 +4,7 @@ The types travel as JSON, because the tasks of a job file compile the pipeline a
 """
 
 import dataclasses
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 
 import msgspec
 
@@ -21,8 +21,6 @@ PARTITION = "partition"
 """The kind of a partition column that keeps the type that its reader gives it."""
 STRING = "string"
 UNCLEAR_NUMBERS, UNCLEAR_DATES = "unclear numbers", "unclear dates"
-UNSAMPLED = "unsampled"
-"""The kind of a field for which the sample has no value."""
 
 
 @dataclasses.dataclass(frozen=True, eq=False, repr=False, kw_only=True)
@@ -41,7 +39,7 @@ class FieldType(msgspec.Struct, frozen=True, array_like=True):
 
     name: FieldName
     kind: str
-    """The name of a `StrictType`, or one of the kinds above."""
+    """The name of a `StrictType`, one of the kinds above, or "unsampled" before plan version 6."""
     notation: str = ""
     delimiters: str = ""
     """For a regional notation, the delimiters of the sampled files."""
@@ -52,6 +50,10 @@ class FieldType(msgspec.Struct, frozen=True, array_like=True):
     """For times and decimals, the column's type; see `mapreduce.columns.placeholders`."""
     separator: str = ""
     """For a regional date, the character between its parts."""
+    twins: tuple[str, ...] = ()
+    """For floats, two sampled strings such as 3.1 and 3.10, which may be different codes."""
+    needs_delimiter: bool = False
+    """For unclear numbers, True if their text would be read with other values among commas."""
 
     @property
     def is_converted(self) -> bool:
@@ -88,18 +90,15 @@ def conversions(
 ) -> tuple[Operation, ...]:
     """Return the source's conversions, together with those that follow from `types`."""
     is_default = source.infer_types is None
-    converted = [field for field in types.fields if field.is_converted]
-    inferred = Inferred(
-        {field.name: field.kind for field in converted},
-        (*declared_fields(source), *(f.name for f in types.fields if f.kind == PARTITION)),
-        source.nulls.listed,
-        input_format,
-        default_nulls=source.nulls.defaults,
+    converted = {field.name: field for field in types.fields if field.is_converted}
+    inferred = dataclasses.replace(
+        late_conversion(source, converted),
+        declared=(*declared_fields(source), *(f.name for f in types.fields if f.kind == PARTITION)),
+        input_format=input_format,
         field_nulls=source.nulls.by_field,
-        notations=tuple((field.name, field.notation) for field in converted if field.notation),
         is_default=is_default,
+        is_late=False,
         in_folders=types.in_folders,
-        placeholders=_placeholders((field.name, field) for field in converted),
     )
     has_work = converted or source.nulls.by_field or not is_default
     others = [inferred] if has_work else []
@@ -111,10 +110,8 @@ def conversions(
             typed = dataclasses.replace(
                 typed.with_inferred_nulls(source.nulls, in_strings=not is_default),
                 optional=() if typed.rejects else tuple(field.name for field in declared),
-                notations=tuple(
-                    (field.name, field.notation) for field in declared if field.notation
-                ),
-                placeholders=_placeholders((field.name, field) for field in declared),
+                notations=tuple((f.name, f.notation) for f in declared if f.notation),
+                placeholders=tuple((f.name, f.placeholder) for f in declared if f.placeholder),
             )
             return typed, *others, *rest
     return *others, *source.conversions
@@ -133,14 +130,8 @@ def late_conversion(source: ReadOptions, fields: Mapping[FieldName, FieldType]) 
         notations=tuple((name, f.notation) for name, f in fields.items() if f.notation),
         is_default=True,
         is_late=True,
-        placeholders=_placeholders(fields.items()),
+        placeholders=tuple((name, f.placeholder) for name, f in fields.items() if f.placeholder),
     )
-
-
-def _placeholders(
-    fields: Iterable[tuple[FieldName, FieldType]],
-) -> tuple[tuple[FieldName, str], ...]:
-    return tuple((name, field.placeholder) for name, field in fields if field.placeholder)
 
 
 def declared_fields(source: ReadOptions) -> tuple[FieldName, ...]:

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from datetime import date, datetime
 from typing import Any, NamedTuple
 
+from mapreduce.columns.exact_columns import NO_TYPE
 from mapreduce.columns.placeholders import ANY_DATETIME
 from mapreduce.dataset.csv_types.notations import THOUSANDS
 
@@ -28,6 +29,7 @@ MAX_EXACT_FLOAT = 2**53
 
 _INTEGER = re.compile(r"-?(?:0|[1-9]\d{0,18})", re.ASCII)
 _FLOAT = re.compile(r"-?(?:(?:(?:0|[1-9]\d*)(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?|[iI]nf)", re.ASCII)
+_PLUS = re.compile(r"\A *\+(?=[\d.])")
 _WHOLE = re.compile(r"-?(\d+)(?:\.0*)?")
 _ZERO = re.compile(r"-?[0.]+(?:[eE].*)?")
 _BOOL = re.compile("true|false", re.ASCII | re.IGNORECASE)
@@ -100,6 +102,15 @@ def _parse_unambiguous_float(text: str) -> float:
     return _parse_float(text)
 
 
+def _with_plus(kind: StrictType) -> StrictType:
+    """Return a type that also accepts a plus sign."""
+
+    def parse(text: str) -> Any:
+        return kind.parse(_PLUS.sub("", text))
+
+    return kind._replace(name=f"{kind.name} with a sign", parse=parse)
+
+
 def _parse_bool(text: str) -> bool:
     return _checked(_BOOL, text).lower() == "true"
 
@@ -136,5 +147,11 @@ BOOL = StrictType("bool", _parse_bool, "bool", "bool", "[Tt]rue|TRUE|[Ff]alse|FA
 DATE = StrictType("date", _parse_date, "date32[day]", "datetime.date")
 NAIVE = StrictType("datetime without a zone", _parse_naive, "timestamp[us]", "datetime.datetime")
 ZONED = StrictType("datetime with a zone", _parse_zoned, ANY_DATETIME, "datetime.datetime")
+SIGNED = _with_plus(INT), _with_plus(FLOAT)
+UNKNOWN = StrictType("unknown", str, NO_TYPE, "str")
+"""The type of a field without sampled values. Only its empty strings become None."""
 
-BY_NAME = {kind.name: kind for kind in (INT, FLOAT, UNAMBIGUOUS_FLOAT, BOOL, DATE, NAIVE, ZONED)}
+BY_NAME = {
+    kind.name: kind
+    for kind in (INT, FLOAT, *SIGNED, UNAMBIGUOUS_FLOAT, BOOL, DATE, NAIVE, ZONED, UNKNOWN)
+}

@@ -98,6 +98,9 @@ def job_of(
 
     delimiter = writers.delimiter_of(written)
     to_write = copied_text.converting_late(guarded) if delimiter else guarded.last
+    lineage = guarded.lineages.get(guarded.last, Lineage())
+    if delimiter == ",":
+        to_write = type_guards.before_commas(to_write, lineage)
 
     def steps_to(node: Node, end: Operation, makes_files: bool) -> list[Step]:
         name = options["input_format"]
@@ -136,7 +139,7 @@ def job_of(
     job.earlier_depth = max(node.earlier_depth for node in persisted)
     job.earlier_loss = next(filter(None, (node.earlier_loss for node in persisted)), "")
     job.earlier_key_inputs = _earlier_key_inputs(last)
-    job.lineage = guarded.lineages.get(guarded.last, Lineage())
+    job.lineage = lineage
     if inferred and untyped_options is not None:
 
         def with_types(encoded: str) -> results.PipelineJob:

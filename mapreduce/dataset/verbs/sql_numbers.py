@@ -2,9 +2,11 @@
 
 Otherwise `score >= 0.7` would be computed in float32 by a task that has read only an older file,
 and in double by a task that has read both. Finding the widest type in advance would take a request
-for each file. Integers of all widths are one kind, because they give equal values or an error.
+for each file. Integers of all widths are one kind, because they give equal values or an error,
+except in functions such as `hash`.
 """
 
+import re
 from collections.abc import Iterable
 
 from mapreduce.api import Context
@@ -23,7 +25,9 @@ def report(
     for number, expression in enumerate(expressions):
         uses = dict(expression.uncast)
         for name in index.of(uses):
-            kinds = {_kind(kind, uses[lower(name)]) for kind in known.certain_types(name)} - {""}
+            is_sized = lower(name) in expression.sized
+            types = known.certain_types(name)
+            kinds = {_kind(kind, uses[lower(name)], is_sized) for kind in types} - {""}
             Sighting(
                 kinds=tuple(Seen(repr(name), kind) for kind in sorted(kinds)),
                 name=f"`{expression}`",
@@ -34,13 +38,17 @@ def report(
 def _cast(name: str, kinds: set[str]) -> dict[str, str]:
     """Return a cast that loses no digit of decimals. Other tasks may have seen more places."""
     is_exact = any(kind.startswith("decimal") for kind in kinds)
+    is_whole = any(re.fullmatch(r"u?int\d+", kind) for kind in kinds)
+    target = "decimal(38, 18)" if is_exact else "bigint" if is_whole else "double"
     quoted = name.replace('"', '""')
-    return {name: f'"{quoted}"::{"decimal(38, 18)" if is_exact else "double"}'}
+    return {name: f'"{quoted}"::{target}'}
 
 
-def _kind(type_name: str, is_only_compared: bool) -> str:
+def _kind(type_name: str, is_only_compared: bool, is_sized: bool) -> str:
     """Return the kind of a numeric type, or "" for any other type."""
     if type_name.startswith(("int", "uint")) or type_name == "double":
+        if is_sized:
+            return type_name
         return "integer or double" if is_only_compared else type_name.strip("u0123456789")
     if type_name.startswith("decimal"):
         return f"decimal with {type_name.rstrip(')').rpartition(',')[2].strip()} places"

@@ -265,6 +265,8 @@ def _parse(text: str, values: Values | None) -> Expression:
             f'`values` must be a dict, as in {{"town": "Oslo"}} for $town, not {shown(values)}'
         )
     expression = sql.parsing.parse(text, values or {})
+    if plan_version.current() < 6:
+        expression = replace(expression, sized=())
     if plan_version.current() >= 5:
         return expression
     return replace(expression, comparisons=(), checks_durations=False)

@@ -26,7 +26,8 @@ from mapreduce.data.inputs import Slice
 from mapreduce.data.locations import is_scan
 from mapreduce.dataset.base.fields import near_miss
 from mapreduce.dataset.csv_types import csv_sample, field_choices, source_types
-from mapreduce.dataset.csv_types.declared_types import Typed
+from mapreduce.dataset.csv_types.decimal_marks import DecimalMarks
+from mapreduce.dataset.csv_types.declared_types import NUMBER_TYPES, Typed
 from mapreduce.dataset.csv_types.sampled import FieldValues
 from mapreduce.dataset.csv_types.source_types import PARTITION, FieldType, SourceTypes
 from mapreduce.dataset.plan import sources
@@ -128,14 +129,16 @@ def _field_types(
 ) -> Iterator[FieldType]:
     typed = next((op for op in source.conversions if isinstance(op, Typed)), Typed({}))
     typed = typed.with_inferred_nulls(source.nulls, in_strings=False)
+    not_numbers = {name for name, kind in typed.types.items() if kind not in NUMBER_TYPES}
+    marks = DecimalMarks({n: v for n, v in values.items() if n not in not_numbers}, source.nulls)
     for name in names:
         # In rows without a header, `types` may count from the end.
         key = name - len(values) if isinstance(name, int) and name not in typed.types else name
         if key in typed.types:
             sampled = values.get(name, FieldValues())
-            yield field_choices.declared(typed.declaration(key), sampled, typed.types[key])
+            yield field_choices.declared(typed.declaration(key), sampled, typed.types[key], marks)
         elif name in values:
-            yield field_choices.inferred(name, values[name], source.nulls)
+            yield field_choices.inferred(name, values[name], source.nulls, marks)
         else:
             yield FieldType(name, PARTITION)
 
@@ -175,7 +178,8 @@ class _Sample:
                 self.in_files[name].add(values, rows.path, rows.separator)
             is_from_jobs = is_from_jobs and rows.is_output
         for values in self.in_files.values():
-            values.is_from_jobs = is_from_jobs
+            for part in values, *values.by_file.values():
+                part.is_from_jobs = is_from_jobs
 
     def _add_path(self, path: str, file_format: formats.ReadFormat) -> None:
         if not isinstance(file_format, ReadRows):

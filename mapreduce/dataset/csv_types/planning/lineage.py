@@ -14,7 +14,7 @@ from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.paths import lower
 from mapreduce.dataset.base.fields import Field, names_in
 from mapreduce.dataset.base.operations import Call, KeepsRows, MakesKeys, Operation
-from mapreduce.dataset.csv_types.source_types import DECLARED, FieldType, SourceTypes
+from mapreduce.dataset.csv_types.source_types import FieldType, SourceTypes
 from mapreduce.dataset.plan.nodes import Source
 from mapreduce.dataset.shuffles.aggregation import PartialRows
 from mapreduce.dataset.shuffles.positions import WithIndex
@@ -25,10 +25,16 @@ from mapreduce.dataset.verbs.sql_verbs import WithColumns
 
 
 class Origin(NamedTuple):
-    """A CSV field that is unclear, or whose type the user has not asked for."""
+    """A CSV field that is unclear, may contain codes, or whose type the user has not asked for."""
 
     source: Source
     type: FieldType
+
+    @property
+    def is_unasked(self) -> bool:
+        """True if the field is converted, although the user may expect its text."""
+        is_default = self.source.infer_types is None
+        return self.type.is_converted and (is_default or bool(self.type.notation))
 
 
 Origins = tuple[Origin, ...]
@@ -67,11 +73,9 @@ class Lineage:
     @classmethod
     def of_source(cls, source: Source, types: SourceTypes) -> "Lineage":
         def column(kind: FieldType) -> Column:
-            is_unasked = kind.is_converted and (source.infer_types is None or kind.notation)
-            is_traced = kind.kind != DECLARED and (is_unasked or kind.problem)
-            return Column(
-                (Origin(source, kind),) if is_traced else (), (), not types.has_other_formats
-            )
+            origin = Origin(source, kind)
+            is_traced = origin.is_unasked or kind.problem or kind.twins
+            return Column((origin,) if is_traced else (), (), not types.has_other_formats)
 
         columns = {kind.name: column(kind) for kind in types.fields}
         return cls(columns, is_only_csv=not (types.refusal or types.has_other_formats))

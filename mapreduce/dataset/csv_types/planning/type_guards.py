@@ -1,6 +1,8 @@
 """Keeps inferred CSV types from changing a result without an error.
 
 - An operation that orders or adds an unclear field is given a check of its keys.
+- Unclear numbers are not copied to a file with commas, in which they would seem clear.
+- Floats that may be codes, such as 3.1 and 3.10, are no keys of groups or joins.
 - A keyed `split` is refused if its key depends on an inferred type.
 - A field that names partition folders must keep its spelling.
 """
@@ -13,24 +15,24 @@ from typing import Any, NamedTuple
 import msgspec
 
 from mapreduce.dataset.base.fields import Field, names_in
-from mapreduce.dataset.base.operations import Function, Operation
+from mapreduce.dataset.base.operations import Function, MakesKeys, Operation
 from mapreduce.dataset.csv_types import field_choices
 from mapreduce.dataset.csv_types.inferred_types import respelled_folder
 from mapreduce.dataset.csv_types.planning.lineage import Column, Lineage, Origins
 from mapreduce.dataset.csv_types.source_types import (
     UNCLEAR_DATES,
     UNCLEAR_NUMBERS,
-    UNSAMPLED,
     FieldType,
     SourceTypes,
 )
-from mapreduce.dataset.csv_types.strict_types import BOOL, BY_NAME, DATE, INT
+from mapreduce.dataset.csv_types.strict_types import BOOL, BY_NAME, DATE, INT, UNKNOWN
 from mapreduce.dataset.csv_types.unclear_fields import CheckedKey, RefuseUnclear, Suspect, Suspects
 from mapreduce.dataset.plan.nodes import Apply, Node, Placed, Shuffle, Source, in_order
 from mapreduce.dataset.shuffles.aggregation import PartialRows
 from mapreduce.dataset.verbs.chance import KeyedPart
 from mapreduce.dataset.verbs.groups import Aggregate, Fold
 from mapreduce.dataset.verbs.keying import ExpectPairs, KeyBy
+from mapreduce.dataset.verbs.rows import DistinctKeys
 from mapreduce.dataset.verbs.sql_verbs import UsesSql
 from mapreduce.dataset.verbs.summaries import FoldItems, Top
 from mapreduce.engine.plan import plan_version
@@ -102,6 +104,7 @@ def _guarded_node(node: Node, lineage: Lineage) -> tuple[Node, Lineage]:
 def _with_checks(operation: Operation, lineage: Lineage) -> list[Operation]:
     """Return the checks that must precede an operation, and then the operation."""
     label = operation.label
+    _check_codes(_grouped_by(operation, lineage), lineage)
     match operation:
         case KeyedPart(key=key):
             _check_split(lineage.used_by(key))
@@ -127,6 +130,16 @@ def _with_checks(operation: Operation, lineage: Lineage) -> list[Operation]:
                 checked.append(result)
             return [*_checks(label, names, lineage), replace(operation, columns=tuple(checked))]
     return [operation]
+
+
+def before_commas(last: Node, lineage: Lineage) -> Node:
+    """Return the pipeline with the check that an output with commas needs, if any."""
+    suspects = {
+        name: tuple(_suspect(kind, is_copy=True) for kind in kinds)
+        for name, column in lineage.columns.items()
+        if (kinds := [kind for _, kind in column.copied if kind.needs_delimiter])
+    }
+    return Apply((last,), (RefuseUnclear("write", suspects, True),)) if suspects else last
 
 
 def _is_function(key: Function | None) -> bool:
@@ -172,16 +185,41 @@ def _is_unclear(kind: FieldType) -> bool:
 
 
 def _suspect(kind: FieldType, *, is_copy: bool) -> Suspect:
-    has_numbers = kind.kind in (UNCLEAR_NUMBERS, UNSAMPLED)
-    has_dates = kind.kind in (UNCLEAR_DATES, UNSAMPLED)
+    has_numbers = kind.kind != UNCLEAR_DATES
+    has_dates = kind.kind != UNCLEAR_NUMBERS
     return Suspect(kind.name, has_numbers, has_dates, kind.marks, kind.problem, is_copy)
 
 
-# Keyed splits and partition folders --------------------------------------------------------------
+# Keys, keyed splits and partition folders --------------------------------------------------------
+
+
+def _grouped_by(operation: Operation, lineage: Lineage) -> Iterable[str]:
+    """Return the named fields whose equal values an operation brings together."""
+    match operation:
+        case KeyBy(method=method):
+            return () if method == "sort" else operation.key_fields
+        case PartialRows(keys, results):
+            counted = (result.of for result in results if result.fold == "count_distinct")
+            return [name for key in (*keys, *counted) for name in names_in(key)]
+        case DistinctKeys() if len(lineage.columns) == 1:
+            return lineage.columns
+        case MakesKeys():
+            return operation.compares.names or ()
+    return ()
+
+
+def _check_codes(names: Iterable[str], lineage: Lineage) -> None:
+    for _, kind in (origin for name in names for origin in lineage.column(name).copied):
+        if kind.twins:
+            raise JobError(
+                f"the field {kind.name!r} was inferred as float, so {' and '.join(kind.twins)} "
+                f"would be one key: give read types={{{kind.name!r}: str}} to keep them apart, or "
+                f"types={{{kind.name!r}: float}} if they are equal"
+            )
 
 
 def _check_split(origins: Origins) -> None:
-    if converted := {kind.name: BY_NAME[kind.kind] for _, kind in origins if kind.is_converted}:
+    if converted := {o.type.name: BY_NAME[o.type.kind] for o in origins if o.is_unasked}:
         entries = ", ".join(f"{name!r}: {kind.source}" for name, kind in converted.items())
         raise JobError(
             "the key of split may depend on CSV fields whose types were inferred, so rows would "
@@ -195,12 +233,11 @@ def _with_folders(
 ) -> Mapping[Source, SourceTypes]:
     """Make the sources check the spelling of the fields that name partition folders."""
     types = dict(types)
-    for source, kind in (origin for name in partition_by for origin in lineage.column(name).copied):
-        if not kind.is_converted:
-            continue
+    origins = (origin for name in partition_by for origin in lineage.column(name).copied)
+    for source, kind in (origin for origin in origins if origin.is_unasked):
         if source in types:
             in_folders = (*types[source].in_folders, kind.name)
             types[source] = msgspec.structs.replace(types[source], in_folders=in_folders)
-        elif kind.notation or kind.kind not in (INT.name, DATE.name, BOOL.name):
+        elif kind.notation or kind.kind not in (INT.name, DATE.name, BOOL.name, UNKNOWN.name):
             raise respelled_folder(kind.name, kind.kind, "`persist` has not kept its spelling")
     return types

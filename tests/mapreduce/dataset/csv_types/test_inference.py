@@ -13,13 +13,16 @@ from tests.mapreduce.dataset.csv_files import HERE, write
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("in_empty_folder")]
 
-TEXT = "price,note\n9.5,\n120,NA\n"
-ROWS = [{"price": 9.5, "note": ""}, {"price": 120.0, "note": "NA"}]
+TEXT = "price,note\n9.5,\n120,late\n"
+ROWS = [{"price": 9.5, "note": ""}, {"price": 120.0, "note": "late"}]
 
 
 def test_numbers_are_inferred_by_default_and_strings_are_left_alone(both_paths):
-    write("in.csv", TEXT + "1,x\n")
-    assert Dataset.read("in.csv").to_arrow(**HERE).to_pylist()[:2] == ROWS
+    write("in.csv", TEXT + "1,NA\n")
+    assert Dataset.read("in.csv").to_arrow(**HERE).to_pylist() == [
+        *ROWS,
+        {"price": 1, "note": "NA"},
+    ]
     assert Dataset.read("in.csv", types={"note": str}).take(2, **HERE) == ROWS
     assert Dataset.read("in.csv", infer_types=False).max("price", **HERE) == "9.5"
 

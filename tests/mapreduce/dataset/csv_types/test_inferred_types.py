@@ -213,7 +213,9 @@ def test_cluster_job_infers_types_from_stored_and_local_files(common_cluster):
 
 
 @pytest.mark.max_cases(slow=2)
-@pytest.mark.parametrize("kind", strict_types.BY_NAME.values(), ids=strict_types.BY_NAME)
+@pytest.mark.parametrize(
+    "kind", [k for k in strict_types.BY_NAME.values() if k.parse is not str], ids=lambda k: k.name
+)
 def test_arrow_and_python_field_parsers_agree(kind):
     rng = random.Random(1)
     seeds = ["10", "-1.25", "12.0", "1e10", "900719925474099", "922337203685477580", "true"]

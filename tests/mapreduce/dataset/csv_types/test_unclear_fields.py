@@ -1,6 +1,7 @@
 """Each CSV field has one notation, and a field without a certain one can't be ordered or added."""
 
 import operator
+from collections import Counter
 from datetime import date, datetime
 from decimal import Decimal
 
@@ -67,7 +68,7 @@ def test_field_is_read_in_the_one_notation_that_fits(both_paths, delimiter, text
         ["1,2", "1,2,3"],
         ["Ann", "Bo", "7"],
         ["2024-05-13", "0000-00-00"],
-        ["nan", "NA", ""],
+        ["nan", "NA"],
     ],
 )
 def test_codes_are_strings_that_can_be_ordered_without_a_message(texts, capsys):
@@ -82,7 +83,7 @@ def test_codes_are_strings_that_can_be_ordered_without_a_message(texts, capsys):
     st.sampled_from(",;"),
 )
 def test_chosen_reading_converts_every_sampled_value(texts, delimiter):
-    reading = readings.infer(FieldValues(set(texts), delimiters={delimiter}))
+    reading = readings.infer(FieldValues(Counter(texts), delimiters={delimiter}))
     if isinstance(reading, readings.Reading):
         assert all(reading.type.accepts(reading.notation.rewrite(text)) for text in texts)
 

@@ -171,6 +171,17 @@ def test_sql_fails_if_the_files_numeric_types_could_change_its_result(
     assert rows.with_columns({"n": '"n"::double'}).filter("n * 2 = 6").count(runner="inline") == 2
 
 
+@pytest.mark.parametrize("expression", ["hash(n) % 100", "bit_count(n + 1)"])
+def test_sql_that_sees_the_width_of_integers_needs_one_width(expression, parquet):
+    paths = [parquet(kind, n=pyarrow.array([-5], kind)) for kind in ("int32", "int64")]
+    rows = Dataset.read(*paths)
+    with fails_if(True, re.escape("""with_columns({'n': '"n"::bigint'})""")):
+        rows.with_columns({"m": expression}).collect(runner="inline", task_per_file=True)
+    widened = rows.with_columns({"n": '"n"::bigint'}).with_columns({"m": expression})
+    first, second = widened.collect(runner="inline", task_per_file=True)
+    assert first == second
+
+
 def test_sql_accepts_integers_that_pandas_makes_floats_in_some_batches(parquet):
     rows = Dataset.read(parquet("a", n=[1, 2, None, 4]))
     batches = rows.map_batches(

@@ -1,0 +1,65 @@
+"""Decides once for each `read` what the point or comma in 1.500 and 1,500 means.
+
+Spreadsheets that write decimal commas separate their fields with semicolons, and most programs that
+write tabs have decimal points. So a field that shows the usual mark of its delimiter settles the
+others. Among tabs, a comma beside decimal points is more likely to separate a pair.
+"""
+
+import functools
+from collections import defaultdict
+from collections.abc import Mapping
+
+from mapreduce.data.formats.delimited.batch_columns import FieldName
+from mapreduce.dataset.csv_types import readings
+from mapreduce.dataset.csv_types.missing_values import MissingValues
+from mapreduce.dataset.csv_types.notations import DECIMAL_COMMA, DECIMAL_POINT, PLAIN, Notation
+from mapreduce.dataset.csv_types.sampled import FieldValues
+
+
+class DecimalMarks:
+    """The decimal marks that the sampled files show in the `fields` that may contain numbers."""
+
+    def __init__(self, fields: Mapping[FieldName, FieldValues], missing: MissingValues) -> None:
+        self._fields = fields
+        self._missing = missing
+        self._delimiters = set[str]().union(*(values.delimiters for values in fields.values()))
+
+    def settled(self, name: FieldName, values: FieldValues) -> Notation | None:
+        """Return the notation that other fields show for the numbers of a field, if any."""
+        usual = {";": ",", "\t": "."}.get("".join(self._delimiters))
+        if not usual or not any(marks[usual] - {name} for marks in self._shown):
+            return None
+        has_both = any(all(marks.values()) for marks in self._shown)
+        if any(not marks[usual] for marks in self._shown):
+            return None  # the files disagree
+        if usual == ",":
+            return None if has_both else DECIMAL_COMMA
+        if has_both and (values.has_sign(",") or values.is_from_jobs):
+            return None  # a job may have added its own floats to regional text
+        return DECIMAL_POINT if values.has_sign(",") else PLAIN
+
+    def may_be_pairs(self, values: FieldValues) -> bool:
+        """Return whether a field of numbers has commas, in files with tabs that show both marks."""
+        if self._delimiters != {"\t"} or not values.has_sign(","):
+            return False
+        return all(any(marks[mark] for marks in self._shown) for mark in ".,")
+
+    @functools.cached_property
+    def _shown(self) -> list[dict[str, set[FieldName]]]:
+        """For each file that shows a mark, the fields that have fractions with each mark."""
+        shown: dict[str, dict[str, set[FieldName]]] = defaultdict(lambda: {".": set(), ",": set()})
+        for name, of_field in self._fields.items():
+            for path, of_file in of_field.by_file.items():
+                if mark := _mark_of(of_file.without(self._missing.of(name))):
+                    shown[path][mark].add(name)
+        return list(shown.values())
+
+
+def _mark_of(values: FieldValues) -> str:
+    """Return the decimal mark of a field's fractions, or "" unless that is certain."""
+    reading = readings.infer(values) if values.matching(r"[.,]\d") else None
+    if isinstance(reading, readings.Unclear):
+        reading = reading.without_marks
+    if not (reading and reading.is_number and values.matching(rf"[{reading.mark}]\d")):
+        return ""
+    return reading.mark
