@@ -45,8 +45,9 @@ class InputSpec(msgspec.Struct, frozen=True):
     has_old_rules: bool = False
     """True if the job was stored before plan version 5, whose rules for inputs then don't apply.
 
-    `ExecutionPlan` sets this field.
+    `ExecutionPlan` sets this field and the next.
     """
+    predates_version_6: bool = False
 
 
 class Slice(msgspec.Struct, frozen=True, array_like=True):

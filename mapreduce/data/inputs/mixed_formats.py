@@ -1,17 +1,56 @@
-"""Refuses a folder or archive that has both tables and plain text, under the format "auto".
+"""Keeps the lines of text files from becoming items among the rows of tables.
 
-The lines of a README would otherwise become items among the tables' rows.
+Under the format "auto", a *description* such as a README is skipped beside tables. A folder or
+archive that has both tables and other plain text is refused.
 """
 
 import posixpath
+import re
+from collections.abc import Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
 
 from mapreduce.data.codecs import archive_of, codec_of
 from mapreduce.data.formats.by_ending import format_of
+from mapreduce.data.formats.ranges import BlocksReader
 from mapreduce.data.inputs.naming import WILDCARDS
+from mapreduce.data.inputs.sources import InputFile
 from mapreduce.data.locations import file_name, is_url, links
-from mapreduce.data.slices import InputSpec
+from mapreduce.data.slices import InputSpec, Reader, Slice
 from mapreduce.errors import JobError
+
+_is_description = re.compile(
+    r"(?i)(?:\A|/)(?:(?:readme|license)(?:\.md|\.txt)?|datapackage\.json|thumbs\.db|desktop\.ini)\Z"
+).search
+
+
+def _skips_descriptions(spec: InputSpec) -> bool:
+    return spec.format.partition(":")[0] == "auto" and not spec.predates_version_6
+
+
+def files_to_read(spec: InputSpec, files: Sequence[InputFile]) -> Sequence[InputFile]:
+    """Drop the descriptions from an input's listing, if it has tables."""
+    if not _skips_descriptions(spec):
+        return files
+    others = [file for file in files if not _is_description(file.name)]
+    is_mixed = len(others) < len(files) and any(format_of(file.path) != "text" for file in others)
+    return others if is_mixed else files
+
+
+def members_to_read(
+    spec: InputSpec, part: Slice, members: Iterable[tuple[Slice, Reader]]
+) -> Iterator[tuple[Slice, Reader]]:
+    """Drop the descriptions from `files_of(part)`. The next other member decides about each."""
+    held: list[tuple[Slice, Reader]] = []
+    is_table = False
+    for member, reader in members:
+        if member is not part and _skips_descriptions(spec) and _is_description(member.path):
+            held.append((member, BlocksReader(iter(list(reader.read(member, 0, 0))))))
+            continue
+        is_table = member is not part and format_of(member.path) != "text"
+        yield from () if is_table else held
+        held = []
+        yield member, reader
+    yield from () if is_table else held
 
 
 class MixCheck:

@@ -19,7 +19,7 @@ from dynamo.store import Store
 from mapreduce.data import formats
 from mapreduce.data.codecs import archive_of, codec_of
 from mapreduce.data.formats import hive
-from mapreduce.data.inputs.mixed_formats import MixCheck
+from mapreduce.data.inputs.mixed_formats import MixCheck, files_to_read
 from mapreduce.data.inputs.own_outputs import marked
 from mapreduce.data.inputs.partition_records import with_records
 from mapreduce.data.inputs.publishing import between_commits
@@ -269,7 +269,7 @@ def _choose_files(
     """
     seen: set[tuple[str, str, str, int]] = set()
     names: Counter[str] = Counter()
-    for index, (spec, files) in enumerate(zip(inputs, listings)):
+    for index, (spec, files) in enumerate(zip(inputs, map(files_to_read, inputs, listings))):
         source = source_for(kind, spec)
         if source == "scan" and not spec.has_old_rules and _is_scanned_anyway(spec, inputs):
             continue

@@ -207,11 +207,12 @@ class Inferred(Operation):
         else:
             remedy = f"nulls={[*self.nulls, text]} if that is a missing value in any field, or "
         place = "" if self.is_late else f" in {path!r}"
-        return JobError(
+        message = (
             f"the field {name!r} is {shown(text)}{place}, but its type was inferred as "
             f"{kind.name} from a sample: give read {remedy}types={{{name!r}: str}} to keep the "
             "strings"
         )
+        return JobError(remedies.keeping(self.declared, message))
 
 
 def _is_text(value: object) -> bool:

@@ -36,6 +36,11 @@ def advice(name: object, conversions: Iterable[Conversion], nulls: Sequence[str]
     return ", or ".join(choices) or f"a function for {name!r} in `types` that converts its values"
 
 
+def keeping(declared: object, message: str) -> str:
+    """Return a message whose advice does not replace the user's `types`, if there are any."""
+    return message.replace("give read", "keep your `types`, and give read") if declared else message
+
+
 def of_numbers(texts: Iterable[str], kind: str, *, has_point: bool = False) -> list[Conversion]:
     """Return a conversion for each reading that all the strings fit.
 

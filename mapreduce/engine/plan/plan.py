@@ -95,8 +95,9 @@ class ExecutionPlan(msgspec.Struct, frozen=True):
 
     def _input(self, read: Read) -> InputSpec:
         source = self.spec.inputs[read.input]
-        is_old = plan_version.of(self.spec.code.pipeline) < 5
-        return msgspec.structs.replace(source, has_old_rules=True) if is_old else source
+        if (version := plan_version.of(self.spec.code.pipeline)) >= 6:
+            return source
+        return msgspec.structs.replace(source, has_old_rules=version < 5, predates_version_6=True)
 
     def _reads(self, step: int) -> tuple[Read, ...]:
         if (reads := self.spec.steps[step].reads) is not None:

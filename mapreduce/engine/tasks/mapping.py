@@ -14,7 +14,7 @@ from mapreduce.data.formats.contract import FileTooLarge
 from mapreduce.data.formats.pickled import WritePickle
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.data.inputs import Reader, Slice, Split
-from mapreduce.data.inputs.mixed_formats import MixCheck
+from mapreduce.data.inputs.mixed_formats import MixCheck, members_to_read
 from mapreduce.data.inputs.reader import AnyReader, Fetched, Sources
 from mapreduce.data.locations import ITEMS
 from mapreduce.engine.plan import plan_version
@@ -140,7 +140,8 @@ def read_batches(
                 table_reader(read_format) if as_tables else _choose_reader(read_format, wanted)
             )
         mix = MixCheck(input_spec, archive=part.path)
-        for file, file_reader in inputs.files_of(part, reader, read_format, folder):
+        members = inputs.files_of(part, reader, read_format, folder)
+        for file, file_reader in members_to_read(input_spec, part, members):
             task.context.input = file.path
             for batch in _with_final_errors(read_file, file, file_reader):
                 if batch.column_types:

@@ -2,6 +2,7 @@
 
 import io
 import re
+import shutil
 import tarfile
 import zipfile
 from pathlib import Path
@@ -153,14 +154,14 @@ def test_tilde_is_the_home_folder(home, tmp_path, monkeypatch):
 DOWNLOAD = {"NOTES.txt": "Two rivers.\n", "eu/rivers.jsonl": '{"km": 1}\n{"km": 2}\n'}
 
 
-def packed(name: str) -> None:
+def packed(name: str, members: dict[str, str] = DOWNLOAD) -> None:
     if name.endswith(".zip"):
         with zipfile.ZipFile(name, "w") as archive:
-            for member, content in DOWNLOAD.items():
+            for member, content in members.items():
                 archive.writestr(member, content)
         return
     with tarfile.open(name, "w") as tar:
-        for member, content in DOWNLOAD.items():
+        for member, content in members.items():
             info = tarfile.TarInfo(member)
             info.size = len(content)
             tar.addfile(info, io.BytesIO(content.encode()))
@@ -177,6 +178,23 @@ def test_tables_beside_text_are_refused_with_an_input_that_works(path, tmp_path)
     advised = re.search(r"read '(.*?)'", str(refusal.value))[1]
     assert Dataset.read(advised).collect(**HERE) == [{"km": 1}, {"km": 2}]
     assert Dataset.read(path, format="text").count(**HERE) == 3
+
+
+@pytest.mark.parametrize("path", ["geo", "geo/*", "geo.zip", "geo.tar"])
+def test_descriptions_are_skipped_only_beside_tables(path, monkeypatch):
+    def items(members):
+        shutil.rmtree("geo", ignore_errors=True)
+        save({f"geo/{name}": content for name, content in members.items()})
+        packed("geo.zip", members)
+        packed("geo.tar", members)
+        return Dataset.read(path).collect(**HERE)
+
+    table = {"a.csv": "km\n1\n", "datapackage.json": '{"name": "geo"}'}
+    assert items({"LICENSE": "x", "Readme.md": "y", **table, "z/Thumbs.db": "z"}) == [{"km": 1}]
+    assert Dataset.read("geo", "geo/LICENSE").collect(**HERE) == [{"km": 1}, "x"]
+    assert items({"LICENSE": "x", "a.txt": "y", "z/README": "z"}) == ["x", "y", "z"]
+    monkeypatch.setattr(plan_version, "LATEST", 5)
+    assert items(table) == [{"km": 1}, {"name": "geo"}]
 
 
 def test_empty_files_and_separate_inputs_do_not_mix_formats():

@@ -1,5 +1,6 @@
 """Common files can be read directly, or by following the advice in the first error message."""
 
+import functools
 import re
 from pathlib import Path
 
@@ -87,6 +88,34 @@ def test_format_suggested_for_missing_header_keeps_all_rows(delimiter):
     Path("in.csv").write_text("1,1\n2,3\n4,5\n".replace(",", delimiter))
     advised = advice(lambda: rows_of("in.csv"), r'format="(.*?)"')
     assert [row["c2"] for row in rows_of("in.csv", format=advised)] == [1, 3, 5]
+
+
+@pytest.mark.slow
+def test_suggested_formats_keep_the_options_that_are_set():
+    Path("in.csv").write_text("1;é\n2;b\n" + "3;c\n" * 60 + "4\n", encoding="cp1252")
+    advised = None
+    for _ in "header", "encoding", "pad":
+        advised = advice(functools.partial(rows_of, "in.csv", format=advised), r'format="(.*?)"')
+    assert advised is not None
+    assert {"header=c1,c2", "encoding=cp1252", "pad=yes"} <= set(advised.split(":"))
+    assert [row["c2"] for row in rows_of("in.csv", format=advised)] == ["é", "b", *"c" * 60, ""]
+
+
+def test_repeated_names_are_numbered():
+    Path("in.csv").write_text("note,id,note,note\na,1,b,c\n")
+    assert rows_of("in.csv") == [{"note": "a", "id": 1, "note.1": "b", "note.2": "c"}]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("delimiter", ",;")
+def test_empty_field_at_the_end_of_every_row_is_dropped(both_paths, delimiter):
+    text = "name,town\n" + "ann,Oslo,\nbo,,\n" * 40
+    Path("in.csv").write_text(text.replace(",", delimiter))
+    assert rows_of("in.csv") == ROWS * 40
+    for wrong in text + "cy,Rome,7\n", text + "cy,\n", text.replace(",Oslo,", ",Oslo", 1):
+        Path("in.csv").write_text(wrong.replace(",", delimiter))
+        with pytest.raises(JobError, match=r"header names 2 fields|is a single name"):
+            rows_of("in.csv")
 
 
 def test_row_with_extra_fields_fails_despite_pad_option():

@@ -8,7 +8,8 @@ of the first N; the value is the next field, or the list of the others if there 
 trim=yes the spaces around fields are removed.
 
 A row with more or fewer fields than the header is an error, or with invalid=bytes a `RaggedRow`.
-With pad=yes, empty fields are appended to a row that has too few.
+With pad=yes, empty fields are appended to a row that has too few. If all of a file's first rows
+have a further empty field, that field is dropped.
 
 A row may also end with CR CR LF, which Python's csv module writes to a text file on Windows.
 Blank lines are not rows. Nor is a line such as ";;" below a header, which is how a spreadsheet
@@ -22,7 +23,6 @@ import io
 import itertools
 import re
 from abc import abstractmethod
-from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Literal, Self
@@ -45,6 +45,7 @@ from mapreduce.data.formats.delimited.headers import (
     Header,
     Row,
     find_header,
+    has_further_field,
     is_data,
     row_below_title,
 )
@@ -151,6 +152,9 @@ class ReadRows(LineFormat):
         options = {key: options[key] for key in options if key not in dropped} | changes
         return f'format="{Spelling(name or spelling.name, ()).with_defaults(**options)}"'
 
+    def encoding_advice(self, part: Slice) -> str:
+        return self.advice(part, encoding="latin-1" if self.encoding == "cp1252" else "cp1252")
+
     def detect_separator(self, part: Slice, ahead: Lookahead) -> str:
         """Return the character between the fields of a file."""
         return self._detect_dialect(part, ahead)[0].separator
@@ -166,13 +170,12 @@ class ReadRows(LineFormat):
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
         ahead = Lookahead(part, reader)
         as_saved, top = self._detect_dialect(part, ahead)
-        yield from as_saved._batches(part, ahead, _Top(top, self.given_names))
+        yield from as_saved._batches(part, ahead, top)
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
         """Read a slice as Arrow tables, with a string column for each name in the header."""
         ahead = Lookahead(part, reader)
-        as_saved, position = self._detect_dialect(part, ahead)
-        top = _Top(position, self.given_names)
+        as_saved, top = self._detect_dialect(part, ahead)
         batches = as_saved._tables(part, ahead, top, lambda: top.names)
         yield from (batch for batch in batches if isinstance(batch, TableBatch))
 
@@ -187,8 +190,7 @@ class ReadRows(LineFormat):
         return self.read(part, reader)
 
     def _items(self, part: Slice, ahead: Lookahead, wanted: Wanted) -> Iterator[Batch]:
-        as_saved, position = self._detect_dialect(part, ahead)
-        top = _Top(position, self.given_names)
+        as_saved, top = self._detect_dialect(part, ahead)
         in_path = hive.columns_in(part.path) if self.hive else ()
         rejects = self.invalid == "bytes"  # a rejected row must keep all its fields
 
@@ -254,7 +256,7 @@ class ReadRows(LineFormat):
             blocks = _with_header_apart(blocks)
         for piece in whole_rows.cut(blocks, self.end_of_rows):
             if isinstance(piece, TextBlock):
-                chosen = read_names() if top.names else None
+                chosen = read_names() if top.names and not top.has_further_field else None
                 if chosen is not None and (table := self.parse_block(piece, top.names, chosen)):
                     yield TableBatch(table, functools.partial(self._positions, piece, len(table)))
                     continue
@@ -321,6 +323,8 @@ class ReadRows(LineFormat):
         for rows, positions in batches:
             if skips_empty_rows:
                 rows, positions = _not_empty(rows, positions)
+            if top.has_further_field:
+                rows = [row[:-1] if len(row) > 1 and row[-1] == "" else row for row in rows]
             if self.header and not _all_fit(rows, top.names):
                 if not (self.keeps_blanks and self.pad):
                     rows, positions = _not_blank(rows, positions)
@@ -331,10 +335,8 @@ class ReadRows(LineFormat):
             yield top.names, rows, positions
 
     def _skips_empty_rows(self, part: Slice) -> bool:
-        if not self.header or part.is_output or part.is_literal or self.keeps_blanks:
-            return False
-        # No spreadsheet saves a file under a part's name, even if no `_SUCCESS` is beside it.
-        return not is_main(file_name(part.path).rpartition("/")[2])
+        keeps_rows = not self.header or part.is_output or part.is_literal or self.keeps_blanks
+        return not (keeps_rows or is_named_like_output(part))
 
     def _check_lengths(
         self, part: Slice, rows: Sequence[Row], positions: list[int], names: Row
@@ -381,10 +383,10 @@ class ReadRows(LineFormat):
             for rows, positions in self.rows(part, blocks)
         )
 
-    def _detect_dialect(self, part: Slice, ahead: Lookahead) -> tuple[Self, int]:
+    def _detect_dialect(self, part: Slice, ahead: Lookahead) -> tuple[Self, "_Top"]:
         """Detect a file's dialect from its first bytes, with the same result for every slice.
 
-        Returns this format with the detected options, and the offset of the header or first row.
+        Returns this format with the detected options, and the beginning of the table.
         """
         head = ahead.head() if self.header or self.has_delimiter_line else b""
         detected = self.as_written() if part.is_output else self
@@ -407,9 +409,14 @@ class ReadRows(LineFormat):
             detected = detected.with_late_delimiter(part, texts)
         if self.header_line:
             first = detected._find_header(part, texts, first)
-        if self.pad and not part.is_output:
-            detected.check_padding(part, list(detected.sample(texts[first:]).values()))
-        return detected, lines.positions[first] if self.header_line <= 1 else 0
+        top = _Top(lines.positions[first] if self.header_line <= 1 else 0, self.given_names)
+        if self.header and not part.is_output:
+            rows = list(detected.sample(texts[first:]).values())
+            if self.pad:
+                detected.check_padding(part, rows)
+            table = [top.names, *rows] if top.names else rows
+            top.has_further_field = has_further_field(table) and not part.predates_version_6
+        return detected, top
 
     def as_written(self) -> Self:
         """Return this format adjusted for a job's own output, which has no title rows."""
@@ -451,17 +458,15 @@ class ReadRows(LineFormat):
         if rows[at] and below and not part.is_output:
             self.check_header(part, rows[at], below)
         if is_doubted and is_data(rows[at], below):
+            names = [f"c{n + 1}" for n in range(min(len(rows[at]), _MAX_ADVISED_NAMES))]
+            header = ",".join(names) + "," * (len(names) == 1)
             raise BadRecord(
                 f"{part.path!r} seems to have no header, because its first row is "
                 f"{shown(rows[at])}: name the fields, as in "
-                f"{self._advice_for_names(part, rows[at])}, or read it with "
+                f"{self.advice(part, header=header)}, or read it with "
                 f"{self.advice(part, header=str(line + 1))} if those are the names"
             )
         return line
-
-    def _advice_for_names(self, part: Slice, row: Row) -> str:
-        names = [f"c{at + 1}" for at in range(min(len(row), _MAX_ADVISED_NAMES))]
-        return self.advice(part, header=",".join(names) + "," * (len(names) == 1))
 
     def check_header(self, part: Slice, names: Row, rows: list[Row]) -> None:
         """Raise `BadRecord` if the file seems to use a different delimiter.
@@ -529,7 +534,7 @@ class ReadRows(LineFormat):
     def _top_blocks(self, part: Slice, reader: Reader, position: int) -> Iterator[TextBlock]:
         """Return blocks that start at the file's header, which is at offset `position`."""
         top = msgspec.structs.replace(part, start=0, stop=position + 1, starts_record=True)
-        return self._blocks_from(top, reader, position)
+        return self._content(top, reader, position)
 
     def _names(
         self, part: Slice, batches: Iterator[Rows], head: Iterable[TextBlock]
@@ -550,15 +555,6 @@ class ReadRows(LineFormat):
             )
         names = _numbered(rows[0])
         header = positions[0]
-        if len(set(names)) != len(names):
-            [(repeated, _)] = Counter(names).most_common(1)
-            raise BadRecord(
-                f"the header of {part.path!r} names a field twice: {shown(repeated)}; if the file "
-                f"has no header, give names, as in {self._advice_for_names(part, names)}. If the "
-                f"names are in another line, set its number, as in {self.advice(part, header='2')}"
-                ". Otherwise rename one of those columns in the file, or read all lines as lists "
-                f"with {self.advice(part, header='no')}"
-            )
         if part.start == 0:
             batches = itertools.chain([(rows, positions)], batches)
         return names, (_without_header(header, *batch) for batch in batches)
@@ -584,6 +580,12 @@ class _Top:
     """The byte offset of the header, or of the first row if there is no header."""
     names: Row = field(default_factory=list)
     """The column names. Unless the user gave them, this is empty until the header is read."""
+    has_further_field: bool = False
+
+
+def is_named_like_output(part: Slice) -> bool:
+    """Return whether a job may have written a file, even if no `_SUCCESS` is beside it."""
+    return is_main(file_name(part.path).rpartition("/")[2])
 
 
 def _batch(rows: Sequence[Row], positions: list[int], names: Row | None) -> Batch:
@@ -595,19 +597,23 @@ def _batch(rows: Sequence[Row], positions: list[int], names: Row | None) -> Batc
 
 
 def _numbered(names: Row) -> Row:
-    """Name a header's unnamed columns, except the first, as pandas does.
+    """Rename the columns whose names an earlier column has, as pandas does.
 
-    Spreadsheets often save such columns.
-
-    >>> _numbered(["shop", "", "sold", ""])
-    ['shop', '', 'sold', 'Unnamed: 3']
+    >>> _numbered(["note", "", "note", "", "note.1"])
+    ['note', '', 'note.2', 'Unnamed: 3', 'note.1']
     """
-    if names.count("") < 2 or not any(names):
-        return names
-    first = names.index("")
-    return [
-        f"Unnamed: {at}" if name == "" and at > first else name for at, name in enumerate(names)
-    ]
+    taken = set(names)
+    last_numbers: dict[str, int] = {}
+    numbered = []
+    for at, name in enumerate(names):
+        unique = name if name or name not in last_numbers else f"Unnamed: {at}"
+        while name in last_numbers and unique in taken:
+            last_numbers[name] += 1
+            unique = f"{name}.{last_numbers[name]}"
+        last_numbers.setdefault(name, 0)
+        taken.add(unique)
+        numbered.append(unique)
+    return numbered
 
 
 def _with_header_apart(blocks: Iterator[TextBlock]) -> Iterator[TextBlock]:

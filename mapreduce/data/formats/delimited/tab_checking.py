@@ -1,29 +1,39 @@
-"""Checks a slice of a TSV file for the signs in `tab_dialects`, however the file is split.
+"""Decides whether the slices of a TSV file are read with quotes, however the file is split.
 
-One line far from a sign can refute it. So a task that finds a sign in its slice searches the file
-from its beginning before it refuses. A file that can be read only once is searched ahead instead.
+Lines without quotes are the same in both dialects. So a task decides at its first quote, from the
+`Evidence` in the file's beginning. If the task's own lines contradict that decision, it fails.
 """
 
-import tempfile
+import io
+import itertools
+import re
+from collections import deque
 from collections.abc import Callable, Iterator
 
 from msgspec.structs import replace
 
 from mapreduce.data.formats.delimited.tab_dialects import Evidence
+from mapreduce.data.formats.delimited.whole_rows import slice_block
 from mapreduce.data.formats.ranges import BlocksReader, bytes_after, whole_file
 from mapreduce.data.formats.text.textfile import TextBlock
 from mapreduce.data.slices import Reader, Slice
 
-MAX_SEARCH_BYTES = 256 << 20
-"""How far a task searches for a refutation. Otherwise each task might read all of a huge file."""
-NEARBY_BYTES = 16 << 20
-"""How far a task looks beyond its slice for the other half of a sign."""
-FIRST_WINDOW_BYTES = 64 << 10
-"""The size of the first read beyond a slice. Each further read is twice as large."""
+MAX_SEARCH_BYTES = 64 << 20
+MAX_SEARCH_QUOTES = 100_000
+"""How much of a file's beginning decides. Otherwise each task might read all of a huge file."""
+NEARBY_BYTES = 128 << 10
+"""How far a quoted field may reach into the next slice."""
+
+_ODD_QUOTES = re.compile(rb'(?<!")"(?:"")*+(?!")')
+"""Matches the quotes that open or close a field."""
 
 
 class OtherDialect(Exception):
-    """The file seems to be quoted rather than escaped. The message names the sign."""
+    """The file seems to be quoted, but that is not certain. The message names the sign."""
+
+
+class QuotedBlock(TextBlock):
+    """Lines of a file that quotes its fields."""
 
 
 class TabFile:
@@ -35,77 +45,94 @@ class TabFile:
         self._part = part
         self._reader = reader
         self._lines_of = lines_of
+        self._has_searched_all = False
 
-    def checked(self, blocks: Iterator[TextBlock], kind: type[Evidence]) -> Iterator[TextBlock]:
-        """Yield the blocks, or raise `OtherDialect` before the first that would be misread."""
-        evidence = kind()
-        end = 0
-        for block in blocks:
-            evidence.add(block.utf8())
-            if not evidence.sign:
-                yield block
-            elif self._part.splittable:
-                self._refute(evidence)
-                yield block
-            else:
-                yield from _held_until_refuted(block, blocks, evidence)
-            if evidence.is_refuted:
-                yield from blocks
-                return
-            end = block.position + len(block.data)
-        if self._part.splittable:
-            evidence.complete(self._after(end))
-            if evidence.sign:
-                self._refute(evidence)
-
-    def _refute(self, evidence: Evidence) -> None:
-        """Refute the slice's sign by a search from the file's beginning, or raise."""
-        of_file = type(evidence)()
-        content = BlocksReader(bytes_after(self._part, self._reader, 0))
-        for block in self._lines_of(whole_file(self._part.path), content):
-            if block.position >= MAX_SEARCH_BYTES:
-                raise OtherDialect(evidence.sign)
-            of_file.add(block.utf8())
-            if of_file.is_refuted:
+    def checked(self, blocks: Iterator[TextBlock], evidence: Evidence) -> Iterator[TextBlock]:
+        """Yield the rows that begin in the slice, or raise `OtherDialect` before a doubtful one."""
+        nearby = b""
+        for number, first in enumerate(blocks):
+            if self._part.start and not number:  # the slice may begin inside a quoted field
+                nearby = first.data
+                nearby += self._after(first) if len(nearby) < NEARBY_BYTES else b""
+            if b'"' in nearby or b'"' in first.data:
                 break
-        if of_file.sign:
-            raise OtherDialect(of_file.sign)
-        evidence.is_refuted = True
+            if not self._part.splittable:
+                evidence.add(first.data)
+            yield first
+        else:
+            return
+        blocks = itertools.chain([first], blocks)
+        if self._part.splittable:
+            content = BlocksReader(bytes_after(self._part, self._reader, 0))
+            deque(self._search(self._lines_of(whole_file(self._part.path), content), evidence), 0)
+        else:
+            blocks = itertools.chain(list(self._search(blocks, evidence)), blocks)
+        evidence.open_field = b""
+        if evidence.sign or not (evidence.has_stray_quote or self._has_searched_all):
+            is_cut = evidence.sign and _begins_in_quotes(nearby)
+            start = first.position + (_end_of_row(nearby) if is_cut else 0)
+            blocks = self._inspected(blocks, start, evidence)
+        yield from blocks
 
-    def _after(self, end: int) -> Iterator[bytes]:
-        """Yield the nearby lines after the slice, whose last line ends at offset `end`."""
-        for size_bytes in _window_sizes():
-            if not (blocks := self._window(end, end + size_bytes)):
+    def _search(self, blocks: Iterator[TextBlock], evidence: Evidence) -> Iterator[TextBlock]:
+        """Inspect and yield the blocks that decide the dialect."""
+        quotes = 0
+        for block in blocks:
+            evidence.add(block.data)
+            yield block
+            quotes += block.data.count(b'"')
+            is_far = block.position >= MAX_SEARCH_BYTES or quotes >= MAX_SEARCH_QUOTES
+            if evidence.has_stray_quote or is_far:
                 return
-            yield b"".join(block.utf8() for block in blocks)
-            end = blocks[-1].position + len(blocks[-1].data)
+        self._has_searched_all = True
 
-    def _window(self, start: int, stop: int) -> list[TextBlock]:
-        window = replace(self._part, start=start, stop=stop, starts_record=not start)
-        return list(self._lines_of(window, self._reader))
+    def _inspected(
+        self, blocks: Iterator[TextBlock], start: int, evidence: Evidence
+    ) -> Iterator[TextBlock]:
+        """Yield the rows that begin from the offset `start` on, while they fit the `evidence`."""
+        sign = evidence.sign
+
+        def inspected(block: TextBlock) -> TextBlock:
+            evidence.add(block.data)
+            if evidence.is_doubtful if sign else evidence.sign:
+                raise OtherDialect(sign or evidence.sign)
+            return QuotedBlock(*block) if sign else block
+
+        for block in blocks:
+            yield inspected(slice_block(block, max(0, start - block.position)))
+        if evidence.open_field:
+            after = self._after(block)
+            end = block.position + len(block.data)
+            rest = inspected(block._replace(position=end, data=after[: _end_of_row(after)]))
+            if sign and evidence.open_field:
+                raise OtherDialect(sign)
+            yield from [rest] if sign else []
+
+    def _after(self, block: TextBlock) -> bytes:
+        """Return the lines that begin shortly after a block."""
+        end = block.position + len(block.data)
+        window = replace(self._part, start=end, stop=end + NEARBY_BYTES, starts_record=False)
+        blocks = self._lines_of(window, self._reader) if self._part.splittable else ()
+        return b"".join(block.data for block in blocks)
 
 
-def _window_sizes() -> Iterator[int]:
-    """Yield growing sizes that add up to about `NEARBY_BYTES`."""
-    size_bytes = FIRST_WINDOW_BYTES
-    while size_bytes < NEARBY_BYTES:
-        yield size_bytes
-        size_bytes *= 2
+def _begins_in_quotes(lines: bytes) -> bool:
+    """Return whether the first of some lines of a quoted file continues a field."""
+    is_flipped = False
+    for quotes in _ODD_QUOTES.finditer(lines):
+        if lines[quotes.end() : quotes.end() + 1] not in b"\t\r\n":
+            return is_flipped  # these quotes open a field
+        is_flipped = not is_flipped
+        if lines[quotes.start() - 1 : quotes.start()] not in b"\t\n":
+            break  # these quotes close a field
+    return is_flipped
 
 
-def _held_until_refuted(
-    first: TextBlock, blocks: Iterator[TextBlock], evidence: Evidence
-) -> Iterator[TextBlock]:
-    """Read on into a temporary file until the sign is gone, and then yield the blocks."""
-    extents = []
-    with tempfile.TemporaryFile() as held:
-        while evidence.sign:
-            block = next(blocks, None)
-            if block is None or held.tell() >= MAX_SEARCH_BYTES:
-                raise OtherDialect(evidence.sign)
-            evidence.add(block.utf8())
-            extents.append((block.position, held.write(block.data)))
-        yield first
-        held.seek(0)
-        for position, size_bytes in extents:
-            yield first._replace(position=position, data=held.read(size_bytes))
+def _end_of_row(lines: bytes) -> int:
+    """Return where the row ends that is inside a quoted field at the beginning of `lines`, or 0."""
+    end = quotes = 0
+    for line in io.BytesIO(lines):
+        end += len(line)
+        if (quotes := quotes + line.count(b'"')) % 2:
+            return end
+    return 0

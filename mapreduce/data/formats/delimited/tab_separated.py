@@ -12,8 +12,8 @@ read them.
 Escapes are decoded with escapes=yes and in a job's output, and are ordinary text with escapes=no.
 Otherwise a file that contains one is refused, because old\new may also be a path.
 
-Quotes are ordinary characters. A file that seems to be saved with quotes and without escapes is
-refused (`tab_dialects`), unless escapes=yes says that it is of this kind, or a job has written it.
+Quotes are ordinary characters with escapes=yes and in a job's output. Otherwise a file that shows
+that it quotes its fields (`tab_dialects`) is read as "csv" is.
 
 A row with a single empty field is written as a blank line, which is a row only with blank=yes
 and in the output of a job.
@@ -30,12 +30,13 @@ from typing import Any, ClassVar, Self
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import Column
 from mapreduce.data.formats.contract import ReadFormat, shown
+from mapreduce.data.formats.delimited.comma_separated import ReadCsv
 from mapreduce.data.formats.delimited.formulas import WITH_BARE_QUOTES, FormulaPattern
 from mapreduce.data.formats.delimited.headers import Row
 from mapreduce.data.formats.delimited.row_writing import WriteRows
-from mapreduce.data.formats.delimited.rows import ReadRows, Rows
-from mapreduce.data.formats.delimited.tab_checking import OtherDialect, TabFile
-from mapreduce.data.formats.delimited.tab_dialects import NeededQuotes, QuotedStrings
+from mapreduce.data.formats.delimited.rows import ReadRows, Rows, is_named_like_output
+from mapreduce.data.formats.delimited.tab_checking import OtherDialect, QuotedBlock, TabFile
+from mapreduce.data.formats.delimited.tab_dialects import Evidence
 from mapreduce.data.formats.text.textfile import TextBlock
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
@@ -65,11 +66,9 @@ class ReadTsv(ReadRows):
         escapes = self.escapes is not False
         return dataclasses.replace(super().as_written(), escapes=escapes, blank=True)
 
-    def check_header(self, part: Slice, names: Row, rows: list[Row]) -> None:
-        super().check_header(part, names, rows)
-        is_quoted = all(name and len(name) > 1 and name[0] == name[-1] == '"' for name in names)
-        if is_quoted and not self.escapes:
-            raise self._other_dialect(part, "the names in its header are in quotes")
+    @property
+    def _with_quotes(self) -> ReadCsv:
+        return ReadCsv(header=self.header, delimiter="tab", trim=self.trim)
 
     def check_padding(self, part: Slice, rows: list[Row]) -> None:
         if all(len(row) <= 1 for row in rows):  # a single tab confirms the format
@@ -79,8 +78,9 @@ class ReadTsv(ReadRows):
         blocks = super()._content(part, reader, top)
         if not (self.escapes or part.is_output):
             file = TabFile(part, reader, functools.partial(self._blocks_from, top=top))
-            blocks = file.checked(blocks, NeededQuotes)
-            blocks = file.checked(blocks, QuotedStrings)
+            evidence = Evidence(has_header=self.header_line > 0)
+            evidence.may_be_literal = self.blank or is_named_like_output(part)
+            blocks = file.checked(blocks, evidence)
             if self.escapes is None and not part.is_literal:
                 blocks = map(self._without_escapes, blocks)
         try:
@@ -91,7 +91,9 @@ class ReadTsv(ReadRows):
     def _without_escapes(self, block: TextBlock) -> TextBlock:
         """Return the block, or raise `BadRecord` if it contains what may be an escape."""
         data = block.utf8()
-        if b"\\" not in data or not (escape := _ESCAPE_OR_NONE.search(data)):
+        if type(block) is QuotedBlock or b"\\" not in data:
+            return block
+        if not (escape := _ESCAPE_OR_NONE.search(data)):
             return block
         start = max(data.rfind(end, 0, escape.start()) for end in (b"\t", b"\n")) + 1
         field = re.split(rb"[\t\r\n]", data[start:], maxsplit=1)[0].decode(errors="replace")
@@ -118,11 +120,20 @@ class ReadTsv(ReadRows):
         return "\t"
 
     def sample(self, lines: list[str]) -> dict[int, Row]:
+        evidence = Evidence(has_header=self.header_line > 0)
+        evidence.add("\n".join(lines).encode())
+        if evidence.sign and not self.escapes:
+            return self._with_quotes.sample(lines)
         return {at: line.split("\t") if line else [] for at, line in enumerate(lines)}
+
+    def end_of_rows(self, block: TextBlock) -> int:
+        return (self._with_quotes if type(block) is QuotedBlock else super()).end_of_rows(block)
 
     def parse_block(self, block: TextBlock, names: Row, read_names: Row) -> Any:
         from mapreduce.data.formats.arrow import csv_blocks  # pyarrow is optional
 
+        if type(block) is QuotedBlock:
+            return self._with_quotes.parse_block(block, names, read_names)
         if not (table := super().parse_block(block, names, read_names)):
             return None
         if self.blank and len(table) != block.data.count(b"\n"):
@@ -131,6 +142,11 @@ class ReadTsv(ReadRows):
         return csv_blocks.unescape(table, _unescaped) if has_escapes else table
 
     def rows(self, part: Slice, blocks: Iterable[TextBlock]) -> Iterator[Rows]:
+        for kind, run in itertools.groupby(blocks, type):
+            parse = self._with_quotes.rows if kind is QuotedBlock else self._split
+            yield from parse(part, run)
+
+    def _split(self, part: Slice, blocks: Iterable[TextBlock]) -> Iterator[Rows]:
         for block in blocks:
             lines = block.lines()
             texts = lines.texts

@@ -124,15 +124,18 @@ def as_text(
             yield text
 
 
-def not_text(place: str, encoding: str, error: UnicodeDecodeError, start: int) -> BadRecord:
+def not_text(
+    place: str, encoding: str, error: UnicodeDecodeError, start: int, example: str | None = None
+) -> BadRecord:
     """Return the error for undecodable bytes in a block that begins at offset `start`."""
     # In encodings such as UTF-16, zero bytes are normal.
     if has_plain_newlines(encoding) and b"\0" in error.object:
         return binary_files.refusal(place, error.object, is_beginning=start == 0)
     name = "UTF-8" if encoding == UTF8 else encoding
     invalid = error.object[error.start : error.start + 4].hex(" ")
+    example = example or "the option encoding=latin-1"
     return BadRecord(
-        f"{place}: not {name} ({invalid}); name the file's encoding, as in text:encoding=latin-1 "
-        "or csv:encoding=cp1252, or read it with the option errors=replace, ignore or "
-        "surrogateescape; if the file is not text, use the format whole:bytes=yes"
+        f"{place}: not {name} ({invalid}); name the file's encoding, as in {example}, or add the "
+        "option errors=replace, ignore or surrogateescape; if the file is not text, use the format "
+        "whole:bytes=yes"
     )

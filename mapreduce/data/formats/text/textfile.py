@@ -28,6 +28,8 @@ from mapreduce.data.locations import file_name
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
 
+Advice = Callable[[], str] | None
+
 
 @dataclass(frozen=True, kw_only=True)
 class TextFormat(ReadFormat):
@@ -65,8 +67,13 @@ class TextFormat(ReadFormat):
                 blocks=_with_newlines(opened.blocks), reader=_CrReader(opened.reader)
             )
         line_blocks = _read_line_blocks(opened, self.max_line_bytes)
+        advice = functools.partial(self.encoding_advice, part)
         for position, data in _without_mark(line_blocks, opened.mark_bytes):
-            yield TextBlock(part, position, data, opened.encoding, self.errors)
+            yield TextBlock(part, position, data, opened.encoding, self.errors, advice)
+
+    def encoding_advice(self, part: Slice) -> str:
+        """Return this format with another encoding, for an error message, or ""."""
+        return ""
 
     def text_of_file(self, part: Slice, blocks: Iterator[bytes]) -> Iterator[str]:
         """Decode the `blocks` of a whole file into strings, which may end in mid-line."""
@@ -115,6 +122,7 @@ class TextBlock(NamedTuple):
     """The encoded lines."""
     encoding: str
     errors: Errors
+    encoding_advice: Advice = None
 
     def text(self) -> str:
         """Decode the block into one string. Raises `BadRecord` for invalid bytes."""
@@ -122,7 +130,8 @@ class TextBlock(NamedTuple):
             # Line by line, so that an invalid character can't swallow the newline after it.
             lines = self.data.split(b"\n")
             return "\n".join(line.decode(self.encoding, self.errors) for line in lines)
-        return decode(self.part, self.position, self.data, self.encoding, self.errors)
+        advice = self.encoding_advice
+        return decode(self.part, self.position, self.data, self.encoding, self.errors, advice)
 
     def utf8(self) -> bytes:
         """Return the block as UTF-8. A file that is already in UTF-8 is not validated."""
@@ -153,13 +162,15 @@ def _starts(position: int, lines: list[str] | list[bytes]) -> Iterator[int]:
     return itertools.accumulate(with_newlines, initial=position)
 
 
-def decode(part: Slice, position: int, data: bytes, encoding: str, errors: Errors) -> str:
+def decode(
+    part: Slice, position: int, data: bytes, encoding: str, errors: Errors, advice: Advice = None
+) -> str:
     """Decode the bytes at `position`. Raises `BadRecord` for invalid bytes."""
     try:
         return data.decode(encoding, errors)
     except UnicodeDecodeError as error:
         where = place(part, position + error.start)
-        raise encodings.not_text(where, encoding, error, position) from None
+        raise encodings.not_text(where, encoding, error, position, advice and advice()) from None
 
 
 def place(part: Slice, position: int) -> str:

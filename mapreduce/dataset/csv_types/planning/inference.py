@@ -23,9 +23,10 @@ from mapreduce.data.formats import by_ending, hive
 from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.data.formats.delimited.rows import ReadRows
 from mapreduce.data.inputs import Slice
+from mapreduce.data.inputs.mixed_formats import files_to_read
 from mapreduce.data.locations import is_scan
 from mapreduce.dataset.base.fields import near_miss
-from mapreduce.dataset.csv_types import csv_sample, field_choices, source_types
+from mapreduce.dataset.csv_types import csv_sample, field_choices, remedies, source_types
 from mapreduce.dataset.csv_types.decimal_marks import DecimalMarks
 from mapreduce.dataset.csv_types.declared_types import NUMBER_TYPES, Typed
 from mapreduce.dataset.csv_types.sampled import FieldValues
@@ -138,7 +139,8 @@ def _field_types(
             sampled = values.get(name, FieldValues())
             yield field_choices.declared(typed.declaration(key), sampled, typed.types[key], marks)
         elif name in values:
-            yield field_choices.inferred(name, values[name], source.nulls, marks)
+            kind = field_choices.inferred(name, values[name], source.nulls, marks)
+            yield msgspec.structs.replace(kind, problem=remedies.keeping(typed.types, kind.problem))
         else:
             yield FieldType(name, PARTITION)
 
@@ -213,4 +215,5 @@ def _list_files(job_input: Input, store: Store | None) -> tuple[list[str], list[
     if not any(csv_sample.may_contain_csv(file.path, input_format) for file in listing):
         return [], []
     splits = inputs.plan(kind, [spec], store, split_bytes=1 << 60, listed={spec.path: listing})
-    return [file.path for file in listing], [part for split in splits for part in split.slices]
+    paths = [file.path for file in files_to_read(spec, listing)]
+    return paths, [part for split in splits for part in split.slices]

@@ -231,7 +231,7 @@ def test_header_and_delimiter_of_unambiguous_files_are_detected(text, wanted):
         ("a,b\n1,2\n\nx,y,z\nq,r,s\nt,u,v\n", 'header=4" if'),
         ("a;b\n1;2\n3\n4;5\n", "names 2 fields, and the row has 1"),
         ('"a;b"\n"1;2"\n', "single name"),
-        ("a;b;c\n1;2;3;\n4;5;6;\n", "delimiter=semicolon"),
+        ("a;b;c\n1;2;3;\n4;5;6;7\n", "delimiter=semicolon"),
         ("id;name;note\n1;Ann\n2;Bob\n3;Cy;x\n", "delimiter=semicolon"),
         ("Preis\n3,5\n4,25\n5,5\n", "delimiter=semicolon"),
         ("<!DOCTYPE html>\n<html>\n", "web page"),

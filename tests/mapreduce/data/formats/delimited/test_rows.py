@@ -167,10 +167,11 @@ def test_semicolon_delimiter_is_detected_despite_decimal_commas() -> None:
         read("csv:header=yes", b"Sales; Q1\n1,2\n")
 
 
-def test_tsv_header_with_all_names_quoted_is_refused() -> None:
+def test_tsv_header_with_all_names_quoted_is_refused_beside_a_stray_quote() -> None:
+    assert read("tsv:header=yes", b'"a"\t"b"\nNA\t"x"\n') == [(8, {"a": "NA", "b": "x"})]
     with pytest.raises(BadRecord, match=r"are in quotes: .*csv:header=yes:delimiter=tab"):
-        read("tsv:header=yes", b'"a"\t"b"\n"1"\t"2"\n')
-    assert read("tsv:header=yes", b'"a"\tb\n1\t2\n') == [(6, {'"a"': "1", "b": "2"})]
+        read("tsv:header=yes", b'"a"\t"b"\n1\t5" nail\n')
+    assert read("tsv:header=yes:escapes=yes", b'"a"\n1\n') == [(4, {'"a"': "1"})]
 
 
 @pytest.mark.parametrize("name", ["csv:header=yes", "tsv:header=yes:escapes=yes"])
@@ -242,7 +243,6 @@ def test_only_formats_without_multiline_fields_are_splittable() -> None:
             "byte 4: the header names 2 .* has 3",
         ),
         ("tsv:header=1", "\na\tb\n1\t2\n", "has no header: its first line is blank"),
-        ("csv:header=yes", "id,a,a\n1,2,3\n", "names a field twice: 'a'; .* rename"),
         ("csv:pairs=yes", "a,b\nc\n", r"byte 4: with pairs=yes a row has at least two .*\['c'\]"),
     ],
 )

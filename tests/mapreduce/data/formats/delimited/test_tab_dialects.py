@@ -1,4 +1,4 @@
-"""TSV files written by pandas or the csv module are either read correctly or refused.
+"""TSV files written by pandas or the csv module are read correctly, or refused if in doubt.
 
 A job's own TSV output can always be read back.
 """
@@ -14,9 +14,10 @@ from hypothesis import strategies as st
 from mapreduce import Dataset
 from mapreduce.data import formats
 from mapreduce.data.formats.delimited import tab_checking
+from mapreduce.data.formats.ranges import BlocksReader, whole_file
 from mapreduce.data.slices import Slice
 from mapreduce.errors import BadRecord, JobError
-from tests.mapreduce.data.formats.reads import BytesReader, encoded, read
+from tests.mapreduce.data.formats.reads import BytesReader, encoded, read, tables
 
 CELLS = ['say "hi"', '"', "a\tb", "two\nlines", r"C:\new", r"data\raw\all", r"\\host\share"]
 
@@ -44,20 +45,37 @@ def values_following_advice(name, content):
 @pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("cell", CELLS)
-def test_pandas_tsv_is_refused_with_a_format_that_reads_it(tmp_path, cell):
+def test_pandas_tsv_is_read(tmp_path, cell):
     pandas = pytest.importorskip("pandas")
     path = tmp_path / "a.tsv"
     notes = ["plain"] * 20_000 + [cell]  # The unusual cell comes late in the file.
     pandas.DataFrame({"id": "x", "note": notes, "n": "1"}).to_csv(path, sep="\t", index=False)
-    with pytest.raises(JobError, match=r"saved by pandas|may begin an escape") as refusal:
-        Dataset.read(path).collect(runner="inline")
-    advised = suggested_formats(refusal.value)[0]
-    found = Dataset.read(path, format=advised, infer_types=False).collect(runner="inline")
-    assert found == pandas.read_csv(path, sep="\t", dtype=str).to_dict("records")
-    content = path.read_bytes()
-    tables = formats.reading("tsv:header=yes").read_tables
-    with pytest.raises(BadRecord, match=r"saved by pandas|may begin an escape"):
-        list(tables(Slice("file", 0, len(content)), BytesReader(content)))
+    expected = pandas.read_csv(path, sep="\t", dtype=str).to_dict("records")
+    rows = Dataset.read(path, format="tsv:escapes=no", infer_types=False)
+    assert rows.collect(runner="inline", split_bytes=100_000) == expected
+    assert rows.to_arrow(runner="inline").to_pylist() == expected
+
+
+@pytest.mark.slow
+@given(
+    st.sampled_from([csv.QUOTE_MINIMAL, csv.QUOTE_ALL, csv.QUOTE_NONNUMERIC]),
+    st.lists(st.lists(st.text('a",\n', max_size=4) | st.just("a\tb"), min_size=2, max_size=2)),
+    st.lists(st.integers(1, 80), max_size=4),
+    st.integers(1, 40),
+)
+def test_quoted_tsv_gives_the_same_rows_however_it_is_split(quoting, rows, cuts, block_size):
+    file = io.StringIO()
+    writer = csv.writer(file, delimiter="\t", quoting=quoting)
+    writer.writerows([["x", "y,", "z"], *([first, last, "1"] for first, last in rows)])
+    content = file.getvalue().encode()
+    expected = [{"x": first, "y,": last, "z": "1"} for first, last in rows]
+    if quoting == csv.QUOTE_MINIMAL:  # the csv module leaves commas bare among tabs
+        content = content.replace(b"y,", b'"y,"', 1)
+    assert [row for _, row in read("tsv:header=1", content, cuts, [block_size])] == expected
+    parsed = tables("tsv:header=1", content, cuts, [block_size])
+    assert [row for batch in parsed for row in batch.table.to_pylist()] == expected
+    whole = formats.reading("tsv:header=1").read(whole_file("a"), BlocksReader(iter([content])))
+    assert [row for batch in whole for _, row in batch.pairs] == expected
 
 
 @pytest.mark.slow
@@ -78,8 +96,8 @@ def test_tsv_from_the_csv_module_is_read_correctly_or_refused(name, quoting, wid
     assert values_following_advice(name, content) == wanted
 
 
-def test_single_column_with_a_quoted_tab_is_read_after_following_the_advice():
-    assert values_following_advice("tsv:header=yes", b'x\r\n"a\tb"\r\n') == [{"x": "a\tb"}]
+def test_single_column_with_a_quoted_tab_is_read():
+    assert values("tsv:header=yes", b'x\r\n"a\tb"\r\n') == [{"x": "a\tb"}]
 
 
 @pytest.mark.parametrize(
@@ -133,17 +151,32 @@ def test_tsv_dialect_detection_combines_evidence_across_blocks():
 def test_one_distant_line_refutes_the_signs_of_quoted_tsv(sign, refutation, order):
     lines = [sign, *["1"] * 20, refutation][::order]
     content = "\n".join(lines).encode()
-    with pytest.raises(BadRecord, match="saved by pandas"):
-        read("tsv", content.replace(refutation.encode(), b"1"), cuts=[20], block_sizes=[8])
+    unrefuted = read("tsv", content.replace(refutation.encode(), b"1"), [20], [8])
+    assert [sign.strip('"')] in [row for _, row in unrefuted]
     assert read("tsv", content, cuts=[20], block_sizes=[8]) == read("tsv:escapes=yes", content)
 
 
-def test_sign_that_spans_two_slices_is_found(monkeypatch):
-    content = b'"two\nlong\nlines"\nx\n'
-    monkeypatch.setattr(tab_checking, "FIRST_WINDOW_BYTES", 3)
+@pytest.mark.parametrize(
+    "content",
+    [
+        b'"two\nlong\nlines"\nx\n',
+        b'"a, b"\t1\n"Call\t2\nme"\t3\n',
+        b'"a, b"\t1\n2\t"Call\nme"\t3\n',
+        b'"Call\t1\nme\nnow"\t3\n',
+        b'"a, b"\t1\n"Call\t2\nme\t3\n',
+    ],
+)
+def test_quotes_that_may_be_stray_swallow_no_rows(content):
     for cut in range(len(content)):
         with pytest.raises(BadRecord, match="saved by pandas"):
             read("tsv", content, cuts=[cut])
+
+
+@pytest.mark.parametrize(("early", "late"), [('"a, b"', '5" nail'), ('"Emma"\nplain', '"a, b"')])
+def test_line_that_contradicts_the_beginning_of_the_file_is_refused(early, late, monkeypatch):
+    monkeypatch.setattr(tab_checking, "MAX_SEARCH_BYTES", 20)
+    with pytest.raises(BadRecord, match="saved by pandas"):
+        read("tsv", "\n".join([early, *["1" * 999] * 300, late]).encode())
 
 
 class CountingReader(BytesReader):
@@ -161,13 +194,13 @@ def test_search_for_a_refutation_is_limited(monkeypatch):
     content = b'"a, b"\n' * 200_000
     for part in Slice("file", 700_000, 700_700), Slice("file", 0, len(content), splittable=False):
         reader = CountingReader(content, [1000])
-        with pytest.raises(BadRecord, match="saved by pandas"):
-            list(formats.reading("tsv").read(part, reader))
-        assert reader.read_bytes < 200_000
+        _, row = next(iter(next(formats.reading("tsv").read(part, reader)).pairs))
+        assert row == ["a, b"]
+        assert reader.read_bytes < 500_000
 
 
-def test_search_ends_at_the_first_refutation():
-    reader = CountingReader(b"name\n" + b'"Emma"\n' * 200_000)
+def test_search_ends_at_the_first_stray_quote():
+    reader = CountingReader(b'5" x\n' + b'"Emma"\n' * 200_000)
     batches = formats.reading("tsv").read(Slice("file", 700_005, 700_705), reader)
     assert sum(batch.size for batch in batches) == 100
-    assert reader.read_bytes < 200_000
+    assert reader.read_bytes < 400_000
