@@ -15,7 +15,7 @@ _DATASET_FOLDERS = {
     "base": "arguments batch_formats category_orders draws fields operations records",
     "verbs": "awaited batches chance conditions groups instances rows writers",
     "shuffles": "aggregation directions joins key_kinds positions spread table_joins",
-    "plan": "chains compiler explanation layout nodes row_joins sizes sources time_forms",
+    "plan": "chains compiler explanation layout nodes row_joins sizes sources",
     "running": "actions frames iteration results taking",
 }
 """For each subpackage of `dataset`, the modules that moved there from `dataset` itself."""
@@ -25,16 +25,6 @@ MOVED = {
         f"dataset.{module}": f"dataset.{folder}.{module}"
         for folder, modules in _DATASET_FOLDERS.items()
         for module in modules.split()
-    },
-    **{
-        f"dataset.verbs.{module}": f"dataset.csv_types.{module}"
-        for module in [
-            "inferred_types",
-            "missing_values",
-            "own_strings",
-            "spellings",
-            "unclear_fields",
-        ]
     },
     "aggregates": "values.aggregates",
     "api.exact_columns": "columns.exact_columns",
@@ -58,6 +48,11 @@ MOVED = {
     "dataset.plan.source_types": "dataset.csv_types.source_types",
     "dataset.remembered": "dataset.base.column_hints",
     "dataset.verbs.field_types": "dataset.csv_types.declared_types",
+    "dataset.verbs.inferred_types": "dataset.csv_types.inferred_types",
+    "dataset.verbs.missing_values": "dataset.csv_types.missing_values",
+    "dataset.verbs.own_strings": "dataset.csv_types.spellings",
+    "dataset.verbs.spellings": "dataset.csv_types.spellings",
+    "dataset.verbs.unclear_fields": "dataset.csv_types.unclear_fields",
     "diagnostics": "features.diagnostics",
     "environments": "features.environments",
     "jobs": "engine.plan",

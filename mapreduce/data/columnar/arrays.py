@@ -93,16 +93,12 @@ def carried(name: str, column: Any, *, keeps_type: bool = False) -> Column:
     except UNFIT as error:
         raise NeedsRows(f"the column {name!r} has unusual values: {error}") from None
     if not all(map(columns.is_exact, columns.times_in(column))):
-        raise has_inexact_times(name)
+        raise NeedsRows(f"the column {name!r} has times with nanoseconds or unusual years")
     return column
 
 
 def decoded(column: Column) -> Column:
     return column.dictionary_decode() if types.is_dictionary(column.type) else column
-
-
-def has_inexact_times(name: str) -> NeedsRows:
-    return NeedsRows(f"the column {name!r} has times with nanoseconds or unusual years")
 
 
 def _is_refused(kind: Any) -> bool:

@@ -83,11 +83,6 @@ class TableStream(Iterator[Any]):
         parts = (of_rows(part) if isinstance(part, Iterator) else part for part in self.parts)
         return TableStream(parts, self.context)
 
-    def map_parts(self, of_part: Callable[[Part], Part]) -> "TableStream":
-        """Apply `of_part` to each part. It must map tables to tables and rows to rows."""
-        parts = map(of_part, self.parts)
-        return TableStream(parts, self.context, has_rows_last=self._has_rows_last)
-
     def gather(self, share: int, enough_items: float = float("inf")) -> "TableStream":
         """Combine tables until they take 1/`share` of the task's memory or `enough_items`.
 

@@ -10,13 +10,7 @@ from mapreduce.data.formats.delimited.rows import RaggedRow
 from mapreduce.data.formats.pickled import NO_KEY, unpacked
 from mapreduce.data.formats.tabular import as_row, flat
 from mapreduce.data.formats.wanted import Wanted
-from mapreduce.dataset.base.operations import (
-    Aliasing,
-    Items,
-    KeepsRows,
-    OnTables,
-    Operation,
-)
+from mapreduce.dataset.base.operations import Aliasing, Items, KeepsRows, OnTables, Operation
 from mapreduce.engine.usercode import current
 
 __all__ = [

@@ -13,6 +13,8 @@ MAX_COLUMNS = 500
 Arrow costs 0.2 ms per column of each table, and wide tables have few rows.
 """
 
+FieldName = str | int
+"""The name of a field, or its index in a file without a header."""
 Converter = Callable[[Any], Any]
 """A function that converts one value of a field."""
 

@@ -10,15 +10,15 @@ from typing import Any, NamedTuple
 
 from dynamo.store import Store
 from mapreduce.data.codecs import archive_of
-from mapreduce.data.formats import ReadFormat, TableBatch
+from mapreduce.data.formats import Batch, ReadFormat, TableBatch
 from mapreduce.data.formats.delimited import item_tables
-from mapreduce.data.formats.delimited.batch_columns import FieldName, first_values
 from mapreduce.data.formats.delimited.rows import ReadRows
 from mapreduce.data.formats.ranges import Lookahead
-from mapreduce.data.formats.wanted import Wanted
+from mapreduce.data.formats.wanted import ItemBatch, Wanted
 from mapreduce.data.inputs.reader import files_of, open_reader
 from mapreduce.data.locations import file_name
 from mapreduce.data.slices import Reader, Slice
+from mapreduce.dataset.csv_types.conversion import FieldName
 from mapreduce.errors import BadRecord
 
 SAMPLE_BYTES = 16 << 20
@@ -156,7 +156,22 @@ def _first_rows(
         if reader.position > reader.limit_bytes:
             positions = batch.keys() if isinstance(batch, TableBatch) else dict(batch.pairs)
             count = sum(position < reader.limit_bytes for position in positions)
-        columns = first_values(batch, min(count + 1, batch.size))
+        columns = _first_values(batch, min(count + 1, batch.size))
         yield SampledRows(part.path, file_format, separator, part.is_output, columns)
         if count < batch.size:
             return
+
+
+def _first_values(batch: Batch, count: int) -> dict[FieldName, Any]:
+    """Return the values of each field in the first `count` records, as a tuple or an Arrow array.
+
+    The batch is not consumed. Rows that don't fit their header are left out.
+    """
+    if isinstance(batch, ItemBatch):
+        return dict(batch.table.slice(0, count).values.row())
+    if isinstance(batch, TableBatch):
+        return dict(zip(batch.table.column_names, batch.table.slice(0, count).columns))
+    rows: list[Any] = [row for row in batch.part(0, count).values if not isinstance(row, bytes)]
+    if rows and isinstance(rows[0], dict):
+        return dict(zip(rows[0], zip(*map(dict.values, rows))))
+    return dict(enumerate(itertools.zip_longest(*rows)))

@@ -12,7 +12,6 @@ import msgspec
 
 from mapreduce.columns import placeholders
 from mapreduce.data.formats.contract import shown
-from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.dataset.csv_types import (
     declared_types,
     notations,
@@ -21,7 +20,7 @@ from mapreduce.dataset.csv_types import (
     source_types,
     strict_types,
 )
-from mapreduce.dataset.csv_types.conversion import Declaration
+from mapreduce.dataset.csv_types.conversion import Declaration, FieldName
 from mapreduce.dataset.csv_types.decimal_marks import DecimalMarks
 from mapreduce.dataset.csv_types.missing_values import MissingValues
 from mapreduce.dataset.csv_types.readings import Reading, Unclear
@@ -73,7 +72,7 @@ def inferred(
 def _twins(values: FieldValues, mark: str) -> tuple[str, ...]:
     """Return two fractions in one file that differ only in their final zeros, if there are any."""
     for of_file in values.by_file.values():
-        longer = {}
+        longer: dict[str, str] = {}
         for text in sorted(set(of_file.matching(rf"[{mark}]\d+0$"))):
             shortest = max(len(text.rstrip("0")), text.index(mark) + 2)
             longer |= {text[:length]: text for length in range(shortest, len(text))}

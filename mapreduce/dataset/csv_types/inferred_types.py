@@ -11,13 +11,12 @@ from mapreduce.data import columnar, formats
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats.contract import shown
-from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.base.operations import Items, OnTables, Operation, TypesAround
-from mapreduce.dataset.csv_types import notations, own_strings, remedies, strict_types
-from mapreduce.dataset.csv_types.conversion import MAX_COLUMNS, Converter, Declaration
+from mapreduce.dataset.csv_types import notations, remedies, strict_types
+from mapreduce.dataset.csv_types.conversion import MAX_COLUMNS, Converter, Declaration, FieldName
 from mapreduce.dataset.csv_types.missing_values import ByField, MissingValues
-from mapreduce.dataset.csv_types.spellings import Spellings
+from mapreduce.dataset.csv_types.spellings import PREFIX, Spellings
 from mapreduce.dataset.csv_types.strict_types import BY_NAME, FIRST_NULLS, FLOAT, UNKNOWN
 from mapreduce.errors import JobError
 
@@ -217,13 +216,13 @@ class Inferred(Operation):
 
 def _is_text(value: object) -> bool:
     """Return whether a value is text from a file, which has not been converted."""
-    return type(value) is str and not value.startswith(own_strings.PREFIX)
+    return type(value) is str and not value.startswith(PREFIX)
 
 
 def _convert_late(convert: Converter, value: object) -> Any:
     if _is_text(value):
         return convert(value)
-    return value.removeprefix(own_strings.PREFIX) if type(value) is str else value
+    return value.removeprefix(PREFIX) if type(value) is str else value
 
 
 def respelled_folder(name: FieldName, type_name: str, change: str) -> JobError:

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 from typing import Any, NamedTuple
 
-from mapreduce.dataset.csv_types import notations, strict_types
+from mapreduce.dataset.csv_types import notations
 from mapreduce.dataset.csv_types.notations import (
     ANY_DATE,
     ANY_NUMBER,
@@ -23,15 +23,7 @@ from mapreduce.dataset.csv_types.notations import (
     Notation,
 )
 from mapreduce.dataset.csv_types.sampled import FieldValues
-from mapreduce.dataset.csv_types.strict_types import (
-    BOOL,
-    DATE,
-    FLOAT,
-    INT,
-    NAIVE,
-    SIGNED,
-    StrictType,
-)
+from mapreduce.dataset.csv_types.strict_types import FLOAT, IN_ORDER, SIGNED, StrictType
 
 MAX_MARKS = 2
 """How many distinct strings without a digit may be marks. Any others are odd cells."""
@@ -55,7 +47,7 @@ class Reading(NamedTuple):
 
     @property
     def is_number(self) -> bool:
-        return self.type.source in (INT.source, FLOAT.source)
+        return self.type.source in ("int", "float")
 
     @property
     def mark(self) -> str:
@@ -92,7 +84,8 @@ def infer(values: FieldValues, settled: Notation | None = None) -> Reading | Unc
     rest = values.without(others)
     if NUMBERS_PER_ODD_CELL * sum(others[text] for text in odd) > len(rest):
         return None
-    if not _has_distinct(rest, max(1, len(marks))) or all(map(_IP_ADDRESS.fullmatch, rest)):
+    is_label = len(marks) > 1 and len(set(rest)) < 2  # as the 7 in Ann, Bo, 7
+    if is_label or all(map(_IP_ADDRESS.fullmatch, rest)):
         return None
     reading = _only_reading(rest, settled) if others else None
     if not (reading or all(map(_is_number_or_date, rest))):
@@ -152,7 +145,7 @@ def _only_reading(values: FieldValues, settled: Notation | None = None) -> Readi
 
 def _in_notation(values: FieldValues, notation: Notation) -> Reading | None:
     """Return the narrowest type that reads all values in a notation."""
-    for kind in INT, FLOAT, *SIGNED, BOOL, DATE, NAIVE, strict_types.ZONED:
+    for kind in IN_ORDER:
         texts = values.to_check(kind.parse, kind.grammar) if notation is PLAIN else values
         if all(kind.accepts(notation.to_plain(text) or "") for text in texts):
             reading = Reading(kind, notation)
@@ -197,15 +190,6 @@ def _are_grouped(texts: Iterable[str]) -> bool:
     return has_point
 
 
-def _has_distinct(texts: Iterable[str], count: int) -> bool:
-    distinct = set()
-    for text in texts:
-        distinct.add(text)
-        if len(distinct) >= count:
-            return True
-    return False
-
-
 # Declared types ----------------------------------------------------------------------------------
 
 
@@ -223,7 +207,8 @@ def declared_notation(
     if not (has_dates or _points_may_group(values) or any("," in text for text in refused)):
         return PLAIN
     candidates = [n for n in regional if _fitting(n, parse, refused)]
-    if DECIMAL_COMMA in candidates and _has_plain_file(values) and _has_thousands(values):
+    is_mixed = DECIMAL_COMMA in candidates and _has_plain_file(values)
+    if is_mixed and any(map(THOUSANDS.fullmatch, values)):
         if values.delimiters != {","}:
             return None
         candidates.remove(DECIMAL_COMMA)  # among commas, 1.234 is a float
@@ -241,10 +226,6 @@ def declared_notation(
         for text in fitting[best] & fitting[other]
     )
     return None if is_disputed and values.delimiters != {","} else best
-
-
-def _has_thousands(values: FieldValues) -> bool:
-    return any(map(THOUSANDS.fullmatch, values))
 
 
 def _plain_unless_grouped(values: FieldValues, refused: Collection[str]) -> Notation | None:

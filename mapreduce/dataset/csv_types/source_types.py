@@ -8,9 +8,9 @@ from collections.abc import Mapping
 
 import msgspec
 
-from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.dataset.base.operations import Operation
 from mapreduce.dataset.csv_types import strict_types
+from mapreduce.dataset.csv_types.conversion import FieldName
 from mapreduce.dataset.csv_types.declared_types import Typed
 from mapreduce.dataset.csv_types.inferred_types import Inferred
 from mapreduce.dataset.csv_types.missing_values import MissingValues

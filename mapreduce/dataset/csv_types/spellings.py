@@ -16,9 +16,9 @@ from typing import Any, Literal, NamedTuple
 
 from mapreduce.api import Context
 from mapreduce.columns.exact_columns import NO_TYPE, UNREAD, Columns
-from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.base.operations import Items, KeepsRows
+from mapreduce.dataset.csv_types.conversion import FieldName
 from mapreduce.dataset.csv_types.notations import BY_NAME, Notation, spelled
 
 ROWS = 1 << 14
@@ -27,6 +27,8 @@ MAX_VALUES = 1 << 19
 """The limit on the values in that many rows, which bounds the memory for wide rows."""
 MIN_ROWS = 8
 """How far back any task finds a text. A joined row is recorded once for each of its sources."""
+PREFIX = "\ufdd0"
+"""A Unicode noncharacter, with which no number, date or boolean begins."""
 
 _UNSHARED = frozenset([float, date, datetime])
 
@@ -140,3 +142,28 @@ class Respell(KeepsRows):
         if self.typed.names != () or self.typed.any_case:
             respelled |= {name: row[name] for name in row if self.typed.includes(str(name))}
         return respelled
+
+
+@dataclass(frozen=True)
+class MarkOwnStrings(KeepsRows):
+    """Protects the strings that a filter or key function has stored in its row.
+
+    A later task would convert the function's "7" like text from the file. So such a string travels
+    with `PREFIX`, which that conversion removes.
+    """
+
+    names: tuple[str, ...]
+    """The fields that a late conversion converts again."""
+    in_pairs: bool
+    """True if the rows are the values of pairs."""
+
+    def apply(self, items: Items, context: Context) -> Items:
+        if self.in_pairs:
+            return ((key, self._marked(row)) for key, row in items)
+        return map(self._marked, items)
+
+    def _marked(self, row: Any) -> Any:
+        for name in self.names if type(row) is dict else ():
+            if type(row.get(name)) is str:
+                row = {**row, name: PREFIX + row[name]}
+        return row

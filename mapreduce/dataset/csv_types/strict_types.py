@@ -151,7 +151,6 @@ SIGNED = _with_plus(INT), _with_plus(FLOAT)
 UNKNOWN = StrictType("unknown", str, NO_TYPE, "str")
 """The type of a field without sampled values. Only its empty strings become None."""
 
-BY_NAME = {
-    kind.name: kind
-    for kind in (INT, FLOAT, *SIGNED, UNAMBIGUOUS_FLOAT, BOOL, DATE, NAIVE, ZONED, UNKNOWN)
-}
+IN_ORDER = INT, FLOAT, *SIGNED, BOOL, DATE, NAIVE, ZONED
+"""The types that inference tries in turn."""
+BY_NAME = {kind.name: kind for kind in (*IN_ORDER, UNAMBIGUOUS_FLOAT, UNKNOWN)}

@@ -10,13 +10,7 @@ from mapreduce.api import Context, Step, TaskObject, inputs_in
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.formats.wanted import ALL, ONLY_NAMES, Wanted
 from mapreduce.dataset.base.fields import names_in
-from mapreduce.dataset.base.operations import (
-    Aliasing,
-    Items,
-    MakesKeys,
-    Operation,
-    TypesAround,
-)
+from mapreduce.dataset.base.operations import Aliasing, Items, MakesKeys, Operation, TypesAround
 from mapreduce.dataset.base.records import Pairs, RejectInvalid, Values
 from mapreduce.dataset.csv_types.declared_types import Typed
 from mapreduce.dataset.csv_types.inferred_types import Inferred

@@ -6,9 +6,7 @@ from typing import Any
 
 from mapreduce.api import Origin
 from mapreduce.data.slices import Partitions
-from mapreduce.dataset.base.operations import (
-    Operation,
-)
+from mapreduce.dataset.base.operations import Operation
 from mapreduce.dataset.csv_types.source_types import ReadOptions
 from mapreduce.dataset.shuffles.joins import How
 from mapreduce.dataset.shuffles.positions import Measure, Place

@@ -28,9 +28,7 @@ from mapreduce.data.locations import (
     with_home,
 )
 from mapreduce.data.slices import Slice
-from mapreduce.dataset.base.operations import (
-    Operation,
-)
+from mapreduce.dataset.base.operations import Operation
 from mapreduce.dataset.base.records import (
     Listed,
     Pairs,
@@ -152,6 +150,14 @@ def with_split(job_input: Input) -> Input:
     if form.name not in ("csv", "auto") or csv.field_size_limit() > FIELD_CHARACTERS:
         return job_input
     return replace(job_input, format=str(form.with_defaults(split="large")))
+
+
+def with_times(job_input: Input, times: str) -> Input:
+    """Add an action's `times` option to an input's format, unless the format already sets it."""
+    form = Spelling.of(job_input.format or "")
+    if times == "exact" or form.name not in ("parquet", "auto"):
+        return job_input
+    return replace(job_input, format=str(form.with_defaults(times=times)))
 
 
 def is_divided_alike(

@@ -18,10 +18,7 @@ A task also switches from tables to rows when it encounters:
 import itertools
 from collections.abc import Sequence
 
-from mapreduce.dataset.base.operations import (
-    OnTables,
-    Operation,
-)
+from mapreduce.dataset.base.operations import OnTables, Operation
 from mapreduce.dataset.base.records import RejectInvalid
 from mapreduce.dataset.csv_types.declared_types import Typed
 from mapreduce.dataset.verbs.batches import MapTables, ToRows

@@ -10,9 +10,8 @@ from mapreduce.api import JOB_INPUTS, Step
 from mapreduce.data.formats import FILES, by_ending
 from mapreduce.data.locations import KEYS
 from mapreduce.dataset.base import records
-from mapreduce.dataset.base.operations import (
-    Operation,
-)
+from mapreduce.dataset.base.arguments import check_choice
+from mapreduce.dataset.base.operations import Operation
 from mapreduce.dataset.csv_types.planning import copied_text, inference, type_guards
 from mapreduce.dataset.csv_types.planning.lineage import Lineage
 from mapreduce.dataset.plan import (
@@ -24,7 +23,6 @@ from mapreduce.dataset.plan import (
     pruning,
     sizes,
     sources,
-    time_forms,
 )
 from mapreduce.dataset.plan.nodes import Node, Source, in_order
 from mapreduce.dataset.running import results
@@ -33,6 +31,7 @@ from mapreduce.engine.plan.options import suggestion
 from mapreduce.engine.usercode.current import REJECTED
 from mapreduce.errors import JobError
 from mapreduce.job import Job
+from mapreduce.runners.result import import_pandas
 
 Options = Mapping[str, Any]
 """Keyword arguments for `Job` and for `Job.run`, together."""
@@ -67,7 +66,9 @@ def job_of(
     options = {"name": "pipeline", "input_format": "auto", **options}
     untyped_options = None if inference.OPTION in options else dict(options)
     files = layout.taken_from(options, output)
-    times = time_forms.checked(options.pop("times", time_forms.DEFAULT))
+    check_choice("times", times := options.pop("times", "exact"), ("exact", "pandas"))
+    if times == "pandas":
+        import_pandas()
     job_has_scan = bool(options.pop("_scan", ""))  # from the command that runs a job file
     key_sides = options.pop(filtered_joins.OPTION, ())
     inferred = inference.decode(last, options["input_format"], options.pop(inference.OPTION, ""))

@@ -18,9 +18,7 @@ from mapreduce.data.formats import Batch, tabular
 from mapreduce.data.formats.tabular import as_row, flat
 from mapreduce.dataset.base.category_orders import known_orders
 from mapreduce.dataset.base.column_hints import Remember
-from mapreduce.dataset.base.operations import (
-    Operation,
-)
+from mapreduce.dataset.base.operations import Operation
 from mapreduce.dataset.base.records import Unpack, unpacked
 from mapreduce.errors import JobError
 from mapreduce.runners.result import data_frame, import_pandas

@@ -17,13 +17,7 @@ from mapreduce.data.formats.tabular import Row, as_row
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.paths import Path, lower
-from mapreduce.dataset.base.operations import (
-    Items,
-    KeepsRows,
-    OnTables,
-    TypesAround,
-    label_of,
-)
+from mapreduce.dataset.base.operations import Items, KeepsRows, OnTables, TypesAround, label_of
 from mapreduce.dataset.verbs import batches, conditions, sql_numbers
 from mapreduce.dataset.verbs.sql_names import NameCheck
 from mapreduce.dataset.verbs.sql_null_types import NullTypeReport

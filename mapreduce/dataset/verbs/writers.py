@@ -17,12 +17,7 @@ from mapreduce.data.formats.tabular import as_row, fields_of, flat, plain
 from mapreduce.data.formats.wanted import ALL
 from mapreduce.data.locations import KEYS
 from mapreduce.data.row_loops import has_plain_values
-from mapreduce.dataset.base.operations import (
-    Items,
-    KeepsRows,
-    OnTables,
-    Operation,
-)
+from mapreduce.dataset.base.operations import Items, KeepsRows, OnTables, Operation
 from mapreduce.dataset.base.records import Pack
 from mapreduce.dataset.verbs.keying import ExpectPairs
 from mapreduce.engine.shuffle.columns import Copies, TextLines

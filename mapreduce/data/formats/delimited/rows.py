@@ -34,12 +34,7 @@ from mapreduce.columns import exact_columns
 from mapreduce.columns.known_types import NO_TYPES, ColumnTypes
 from mapreduce.data.dicts import dicts_of
 from mapreduce.data.formats import INPUT_FORMATS, hive
-from mapreduce.data.formats.contract import (
-    Batch,
-    TableBatch,
-    as_pair,
-    shown,
-)
+from mapreduce.data.formats.contract import Batch, TableBatch, as_pair, shown
 from mapreduce.data.formats.delimited import item_tables, whole_rows
 from mapreduce.data.formats.delimited.headers import (
     Header,

@@ -127,7 +127,9 @@ class ReadTsv(ReadRows):
         return {at: line.split("\t") if line else [] for at, line in enumerate(lines)}
 
     def end_of_rows(self, block: TextBlock) -> int:
-        return (self._with_quotes if type(block) is QuotedBlock else super()).end_of_rows(block)
+        if type(block) is QuotedBlock:
+            return self._with_quotes.end_of_rows(block)
+        return super().end_of_rows(block)
 
     def parse_block(self, block: TextBlock, names: Row, read_names: Row) -> Any:
         from mapreduce.data.formats.arrow import csv_blocks  # pyarrow is optional

@@ -27,11 +27,7 @@ from dataclasses import dataclass
 from typing import Any, ClassVar
 
 from mapreduce.columns.known_types import Hint, KnownTypes
-from mapreduce.data.formats.contract import (
-    Encoder,
-    ReadFormat,
-    WriteFormat,
-)
+from mapreduce.data.formats.contract import Encoder, ReadFormat, WriteFormat
 from mapreduce.data.formats.parquet.options import ParquetOptions
 from mapreduce.data.formats.parquet.reading import ReadParquet
 

@@ -190,7 +190,7 @@ class ReadParquet(ReadFormat):
 
         try:
             if texts:
-                raise columnar.arrays.has_inexact_times(min(texts))
+                raise NeedsRows(f"the column {min(texts)!r} has times that become strings")
             in_pandas = self.times == "pandas"
             table = columnar.arrays.rows_in(batch, in_pandas=in_pandas, encoded=wanted.encoded)
         except NeedsRows as reason:

@@ -11,16 +11,15 @@ from dataclasses import replace
 from typing import Literal
 
 from mapreduce.api import Step
-from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.data.formats.wanted import ONLY_NAMES, Wanted
 from mapreduce.dataset.base.operations import Call, Operation
 from mapreduce.dataset.csv_types import source_types
+from mapreduce.dataset.csv_types.conversion import FieldName
 from mapreduce.dataset.csv_types.inferred_types import Inferred
-from mapreduce.dataset.csv_types.own_strings import MarkOwnStrings
 from mapreduce.dataset.csv_types.planning.lineage import Lineage
 from mapreduce.dataset.csv_types.planning.type_guards import Guarded
 from mapreduce.dataset.csv_types.source_types import FieldType, SourceTypes
-from mapreduce.dataset.csv_types.spellings import Respell
+from mapreduce.dataset.csv_types.spellings import MarkOwnStrings, Respell
 from mapreduce.dataset.plan import pruning
 from mapreduce.dataset.plan.chains import Chain
 from mapreduce.dataset.plan.nodes import Apply, Join, Node, Shuffle, Source, Union, in_order
@@ -71,7 +70,7 @@ def converting_late(guarded: Guarded) -> Node:
 def _branches_after_function(nodes: Sequence[Node], guarded: Guarded) -> bool:
     """Return whether several nodes read CSV fields that a filter or key function may have changed.
 
-    Only some of these nodes might convert a field late, and so remove the `own_strings.PREFIX`.
+    Only some of these nodes might convert a field late, and so remove the `spellings.PREFIX`.
     """
     readers = Counter(parent for node in nodes for parent in node.parents)
     after_function: set[Node] = set()

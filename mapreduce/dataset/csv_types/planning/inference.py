@@ -20,13 +20,13 @@ from dynamo.store import MemoryStore, Store
 from mapreduce.api import JOB_INPUTS, Input, Items, Origin, Result
 from mapreduce.data import formats, inputs
 from mapreduce.data.formats import by_ending, hive
-from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.data.formats.delimited.rows import ReadRows
 from mapreduce.data.inputs import Slice
 from mapreduce.data.inputs.mixed_formats import files_to_read
 from mapreduce.data.locations import is_scan
 from mapreduce.dataset.base.fields import near_miss
 from mapreduce.dataset.csv_types import csv_sample, field_choices, remedies, source_types
+from mapreduce.dataset.csv_types.conversion import FieldName
 from mapreduce.dataset.csv_types.decimal_marks import DecimalMarks
 from mapreduce.dataset.csv_types.declared_types import NUMBER_TYPES, Typed
 from mapreduce.dataset.csv_types.sampled import FieldValues

@@ -171,6 +171,7 @@ def test_tsv_header_with_all_names_quoted_is_refused_beside_a_stray_quote() -> N
     assert read("tsv:header=yes", b'"a"\t"b"\nNA\t"x"\n') == [(8, {"a": "NA", "b": "x"})]
     with pytest.raises(BadRecord, match=r"are in quotes: .*csv:header=yes:delimiter=tab"):
         read("tsv:header=yes", b'"a"\t"b"\n1\t5" nail\n')
+    assert read("tsv:header=yes", b'"a"\tb\n1\t2\n') == [(6, {'"a"': "1", "b": "2"})]
     assert read("tsv:header=yes:escapes=yes", b'"a"\n1\n') == [(4, {'"a"': "1"})]
 
 
