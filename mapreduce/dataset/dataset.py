@@ -36,7 +36,7 @@ from mapreduce.dataset.base.operations import Operation, label_of
 from mapreduce.dataset.base.retries import ErrorPolicy, OnError, RetryOn, error_policy
 from mapreduce.dataset.computable import Computable, On, T_co, merge_options
 from mapreduce.dataset.csv_types import declared_types, missing_values
-from mapreduce.dataset.csv_types.schema_types import Schema
+from mapreduce.dataset.csv_types.declared_types import Schema
 from mapreduce.dataset.options import ActionOptions, AsyncNeeds, ResourceNeeds
 from mapreduce.dataset.plan import layout, row_joins, sources
 from mapreduce.dataset.plan.nodes import (

@@ -1,11 +1,12 @@
 """The operation that converts the fields that `Dataset.read(types=)` names."""
 
 import re
+import sys
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from datetime import date, datetime, time
 from decimal import Decimal, InvalidOperation
-from typing import Any
+from typing import Any, Protocol, TypeGuard
 
 from mapreduce.api import Context
 from mapreduce.columns.exact_columns import NO_TYPE, OTHERS, Columns
@@ -27,7 +28,6 @@ from mapreduce.dataset.base.operations import (
 from mapreduce.dataset.csv_types import notations, remedies
 from mapreduce.dataset.csv_types.conversion import MAX_COLUMNS, Declaration
 from mapreduce.dataset.csv_types.missing_values import ByField, MissingValues
-from mapreduce.dataset.csv_types.schema_types import is_schema, python_type
 from mapreduce.dataset.csv_types.strict_types import FLOAT
 from mapreduce.dataset.csv_types.unsampled_types import UnsampledTypes
 from mapreduce.engine.usercode import current
@@ -245,4 +245,48 @@ def _remedy(name: Any, kind: Any, text: str) -> str:
     return (
         "pass a function in `types` that reads such strings, list them in `nulls`, or drop these "
         'rows with on_error="reject"'
+    )
+
+
+# Arrow schemas as `types=` -----------------------------------------------------------------------
+
+
+class Schema(Protocol):
+    """A `pyarrow.Schema`. That class can't be named, because pyarrow is optional."""
+
+    @property
+    def names(self) -> list[str]: ...
+
+    @property
+    def types(self) -> list[Any]: ...
+
+
+def is_schema(types: object) -> TypeGuard[Schema]:
+    return isinstance(types, getattr(sys.modules.get("pyarrow"), "Schema", ()))
+
+
+def python_type(name: object, kind: Any) -> Any:
+    """Return the Python type for a field's Arrow type. Anything else is returned unchanged."""
+    pyarrow = sys.modules.get("pyarrow")
+    if pyarrow is None or not isinstance(kind, pyarrow.DataType):
+        return kind
+    tests = pyarrow.types
+    if tests.is_dictionary(kind):
+        kind = kind.value_type
+    for matches, in_python in (
+        (tests.is_integer, int),
+        (tests.is_floating, float),
+        (tests.is_boolean, bool),
+        (tests.is_decimal, Decimal),
+        (tests.is_date, date),
+        (tests.is_timestamp, datetime),
+        (tests.is_time, time),
+        (tests.is_string, str),
+        (tests.is_large_string, str),
+    ):
+        if matches(kind):
+            return in_python
+    raise JobError(
+        f"types can't convert strings to {kind}, the type of the field {name!r}: pass a dict that "
+        "leaves this field out, or that has a function for it"
     )

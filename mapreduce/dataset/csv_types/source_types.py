@@ -69,6 +69,8 @@ class SourceTypes(msgspec.Struct, frozen=True, omit_defaults=True):
     """If there is no sample, the reason. A task then fails if it meets a CSV or TSV file."""
     in_folders: tuple[FieldName, ...] = ()
     """The fields whose values name the output's partition folders."""
+    widened: tuple[str, ...] = ()
+    """The columns of Parquet files that become int64, because SQL would see their widths."""
 
 
 def encode(by_number: Mapping[int, SourceTypes]) -> str:

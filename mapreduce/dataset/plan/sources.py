@@ -3,8 +3,8 @@
 import csv
 import glob
 import math
-from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from dynamo.errors import DynamoError
@@ -40,6 +40,7 @@ from mapreduce.dataset.base.records import (
 from mapreduce.dataset.csv_types import source_types
 from mapreduce.dataset.csv_types.source_types import SourceTypes
 from mapreduce.dataset.plan.nodes import Node, Source
+from mapreduce.dataset.verbs import sql_verbs
 from mapreduce.engine.plan import plan_version
 from mapreduce.engine.usercode.shipping.staged_items import StagedItems
 from mapreduce.runners import result_inputs
@@ -58,6 +59,7 @@ A range gets `RANGE_TASKS` tasks, or more if each would exceed `RANGE_NUMBERS` n
 """
 MAY_BE_CSV = ("auto", "csv", "tsv")
 """The formats that can read CSV or TSV files."""
+_FIT_BIGINT = {"int8", "int16", "int32", "int64", "uint8", "uint16", "uint32"}
 _DEFAULTS = {"json": {"values": "yes"}, "jsonlines": {"values": "yes"}, "parquet": {"split": "yes"}}
 """The format options whose defaults differ between a `Dataset` and a plain `Job`."""
 
@@ -122,6 +124,9 @@ def conversions_of(
     conversions = source.conversions
     if types is not None and not types.refusal and input_.format:
         conversions = source_types.conversions(source, types, input_.format)
+    if types is not None and types.widened:
+        casts = {name: '"{}"::bigint'.format(name.replace('"', '""')) for name in types.widened}
+        conversions = sql_verbs.adding(casts, None), *conversions
     if (
         source.rejects_invalid
         and Spelling.of(input_.format or "").options.get("invalid") == "bytes"
@@ -278,6 +283,19 @@ def has_tables(job_input: Input, store: Callable[[], Store | None]) -> bool:
             for fmt in forms
         )
     return name == "parquet"
+
+
+def mixed_integers(job_inputs: Iterable[Input], store: Store | None) -> list[str]:
+    """Return the integer columns whose width differs between the inputs' Parquet files."""
+    kinds = defaultdict(set)
+    reader = inputs.open_reader(MemoryStore() if store is None else store)
+    for job_input in job_inputs:
+        reader.prepare(parts := _files(job_input, store) or [])
+        for part in parts:
+            form = formats.reading(job_input.format or "").of_file(part.path)
+            for field in form.row_type(part, reader) if hasattr(form, "row_type") else ():
+                kinds[field.name].add(str(field.type))
+    return sorted(name for name, own in kinds.items() if len(own) > 1 and own <= _FIT_BIGINT)
 
 
 def locate(job_input: Input, store: Store | None) -> tuple[Files, InputSpec]:

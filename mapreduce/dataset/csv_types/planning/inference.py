@@ -32,8 +32,9 @@ from mapreduce.dataset.csv_types.declared_types import NUMBER_TYPES, Typed
 from mapreduce.dataset.csv_types.sampled import FieldValues
 from mapreduce.dataset.csv_types.source_types import PARTITION, FieldType, SourceTypes
 from mapreduce.dataset.plan import sources
-from mapreduce.dataset.plan.nodes import Node, Source, in_order
+from mapreduce.dataset.plan.nodes import Apply, Node, Source, in_order
 from mapreduce.dataset.verbs.rows import SelectOrNone
+from mapreduce.dataset.verbs.sql_verbs import UsesSql
 from mapreduce.engine.plan import plan_version
 from mapreduce.errors import JobError
 from mapreduce.runners import result_inputs
@@ -57,10 +58,14 @@ def infer(
     `store` returns the cluster's store, or None if the job runs on this machine. The result is ""
     if no source has types to infer.
     """
-    by_number = {
-        number: _infer_source(source, _csv_inputs(source, input_format, job_inputs), store())
-        for number, source in enumerate(_inferring_sources(last, input_format))
-    }
+    applied = (op for node in in_order(last) if isinstance(node, Apply) for op in node.operations)
+    sees_widths = any(e.sized for op in applied if isinstance(op, UsesSql) for e in op.expressions)
+    by_number = {}
+    for number, source in enumerate(_inferring_sources(last, input_format)):
+        of_source = list(_csv_inputs(source, input_format, job_inputs))
+        widened = sources.mixed_integers(of_source, store()) if sees_widths else ()
+        types = _infer_source(source, of_source, store())
+        by_number[number] = msgspec.structs.replace(types, widened=tuple(widened))
     return source_types.encode(by_number) if by_number else ""
 
 
@@ -104,7 +109,7 @@ def _csv_inputs(source: Source, input_format: str, job_inputs: Sequence[Origin])
             yield job_input
 
 
-def _infer_source(source: Source, job_inputs: Iterator[Input], store: Store | None) -> SourceTypes:
+def _infer_source(source: Source, job_inputs: Sequence[Input], store: Store | None) -> SourceTypes:
     sample = _Sample()
     try:
         sample.read(job_inputs, store)
@@ -163,7 +168,7 @@ class _Sample:
     """The partition columns whose types were recorded by the job that wrote them."""
     has_other_formats: bool = False
 
-    def read(self, job_inputs: Iterator[Input], store: Store | None) -> None:
+    def read(self, job_inputs: Sequence[Input], store: Store | None) -> None:
         files: list[csv_sample.ListedFile] = []
         for job_input in job_inputs:
             input_format = formats.reading(job_input.format or "")

@@ -172,14 +172,17 @@ def test_sql_fails_if_the_files_numeric_types_could_change_its_result(
 
 
 @pytest.mark.parametrize("expression", ["hash(n) % 100", "bit_count(n + 1)"])
-def test_sql_that_sees_the_width_of_integers_needs_one_width(expression, parquet):
+def test_sql_that_sees_the_width_of_integers_gets_one_width(expression, parquet):
     paths = [parquet(kind, n=pyarrow.array([-5], kind)) for kind in ("int32", "int64")]
-    rows = Dataset.read(*paths)
+    rows = Dataset.union(*map(Dataset.read, paths))
     with fails_if(True, re.escape("""with_columns({'n': '"n"::bigint'})""")):
         rows.with_columns({"m": expression}).collect(runner="inline", task_per_file=True)
     widened = rows.with_columns({"n": '"n"::bigint'}).with_columns({"m": expression})
     first, second = widened.collect(runner="inline", task_per_file=True)
     assert first == second
+    for read in Dataset.read(*paths), Dataset.read(*paths).filter(bool):
+        together = read.with_columns({"m": expression})
+        assert together.collect(runner="inline", task_per_file=True) == [first, second]
 
 
 def test_sql_accepts_integers_that_pandas_makes_floats_in_some_batches(parquet):
