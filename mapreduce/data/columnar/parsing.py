@@ -77,9 +77,10 @@ def among(texts: Column, wanted: Sequence[str]) -> list[str]:
     return list(map(str, texts.filter(is_wanted).unique()))
 
 
-def matching(texts: Column, pattern: str) -> Column:
-    """Return the strings of a column in which a pattern is found."""
-    return texts.filter(pyarrow.compute.match_substring_regex(texts, pattern))
+def matching(texts: Column, pattern: str, is_wanted: bool) -> Column:
+    """Return the strings of a column in which a pattern is found, or else the other strings."""
+    is_found = pyarrow.compute.match_substring_regex(texts, pattern)
+    return texts.filter(is_found if is_wanted else pyarrow.compute.invert(is_found))
 
 
 def has_signs(texts: Column, signs: str) -> bool:

@@ -72,12 +72,12 @@ def inferred(
 def _twins(values: FieldValues, mark: str) -> tuple[str, ...]:
     """Return two fractions in one file that differ only in their final zeros, if there are any."""
     for of_file in values.by_file.values():
-        longer: dict[str, str] = {}
-        for text in sorted(set(of_file.matching(rf"[{mark}]\d+0$"))):
-            shortest = max(len(text.rstrip("0")), text.index(mark) + 2)
-            longer |= {text[:length]: text for length in range(shortest, len(text))}
-        if longer and (shorter := of_file.among(longer)):
-            return shorter[0], longer[shorter[0]]
+        padded = sorted(set(of_file.matching(rf"[{mark}]\d+0$")))
+        places = max((len(text) - text.index(mark) - 1 for text in padded), default=0)
+        if padded and of_file.matching(rf"[{mark}]\d{{1,{places - 1}}}$"):
+            longer = {t[:n]: t for t in padded for n in range(len(t.rstrip("0")), len(t))}
+            for shorter in of_file.among([text for text in longer if text[-1] != mark]):
+                return shorter, longer[shorter]
     return ()
 
 

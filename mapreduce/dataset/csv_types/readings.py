@@ -87,6 +87,8 @@ def infer(values: FieldValues, settled: Notation | None = None) -> Reading | Unc
     is_label = len(marks) > 1 and len(set(rest)) < 2  # as the 7 in Ann, Bo, 7
     if is_label or all(map(_IP_ADDRESS.fullmatch, rest)):
         return None
+    if odd and not rest.matching(rf"^\d{{{len(next(iter(rest)))}}}$", is_wanted=False):
+        return None  # a shortcut for codes of one length
     reading = _only_reading(rest, settled) if others else None
     if not (reading or all(map(_is_number_or_date, rest))):
         return None  # phone numbers
@@ -106,7 +108,7 @@ def _other_cells(values: FieldValues) -> Counter[str] | None:
         return None
     others = Counter[str]()
     min_odd = -MAX_MARKS
-    for text, count in values.counts():
+    for text, count in values.matching(rf"^{FLOAT.grammar}$", is_wanted=False).counts():
         if text in others or not _is_number_or_date(text.removeprefix("+")):
             min_odd += text not in others if _MARK.fullmatch(text) else count
             others[text] += count

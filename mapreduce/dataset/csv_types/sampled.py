@@ -47,12 +47,12 @@ class FieldValues:
             del strings[null]
         return replace(self, strings=strings, arrays=list(filter(len, arrays)))
 
-    def matching(self, pattern: str) -> "FieldValues":
-        """Return the strings in which a pattern is found. Both Python and RE2 must accept it."""
-        search = re.compile(pattern).search
-        strings = Counter({text: n for text, n in self.strings.items() if text and search(text)})
-        arrays = (columnar.parsing.matching(array, pattern) for array in self.arrays)
-        return replace(self, strings=strings, arrays=list(filter(len, arrays)))
+    def matching(self, pattern: str, *, is_wanted: bool = True) -> "FieldValues":
+        """Return the strings with, or else without, a pattern that both Python and RE2 accept."""
+        search = re.compile(pattern, re.ASCII).search
+        kept = {t: n for t, n in self.strings.items() if t and bool(search(t)) == is_wanted}
+        arrays = (columnar.parsing.matching(array, pattern, is_wanted) for array in self.arrays)
+        return replace(self, strings=Counter(kept), arrays=list(filter(len, arrays)))
 
     def counts(self) -> Iterator[tuple[str, int]]:
         """Yield strings with the number of their cells. The counts of a repeated string add up."""
