@@ -9,6 +9,7 @@ import itertools
 import re
 from collections import deque
 from collections.abc import Callable, Iterator
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -47,14 +48,16 @@ class TabFile:
         self._lines_of = lines_of
         self._has_searched_all = False
 
-    def checked(self, blocks: Iterator[TextBlock], evidence: Evidence) -> Iterator[TextBlock]:
-        """Yield the rows that begin in the slice, or raise `OtherDialect` before a doubtful one."""
+    def checked(
+        self, blocks: Iterator[TextBlock], evidence: Evidence, matters: Callable[[TextBlock], Any]
+    ) -> Iterator[TextBlock]:
+        """Yield the slice's rows. `matters` finds blocks without quotes that need the dialect."""
         nearby = b""
         for number, first in enumerate(blocks):
             if self._part.start and not number:  # the slice may begin inside a quoted field
                 nearby = first.data
                 nearby += self._after(first) if len(nearby) < NEARBY_BYTES else b""
-            if b'"' in nearby or b'"' in first.data:
+            if b'"' in nearby or b'"' in first.data or matters(first):
                 break
             if not self._part.splittable:
                 evidence.add(first.data)

@@ -80,8 +80,9 @@ class ReadTsv(ReadRows):
             file = TabFile(part, reader, functools.partial(self._blocks_from, top=top))
             evidence = Evidence(has_header=self.header_line > 0)
             evidence.may_be_literal = self.blank or is_named_like_output(part)
-            blocks = file.checked(blocks, evidence)
-            if self.escapes is None and not part.is_literal:
+            doubts = self.escapes is None and not part.is_literal
+            blocks = file.checked(blocks, evidence, lambda block: doubts and _escape_in(block))
+            if doubts:
                 blocks = map(self._without_escapes, blocks)
         try:
             yield from blocks
@@ -90,11 +91,9 @@ class ReadTsv(ReadRows):
 
     def _without_escapes(self, block: TextBlock) -> TextBlock:
         """Return the block, or raise `BadRecord` if it contains what may be an escape."""
-        data = block.utf8()
-        if type(block) is QuotedBlock or b"\\" not in data:
+        if type(block) is QuotedBlock or not (escape := _escape_in(block)):
             return block
-        if not (escape := _ESCAPE_OR_NONE.search(data)):
-            return block
+        data = escape.string
         start = max(data.rfind(end, 0, escape.start()) for end in (b"\t", b"\n")) + 1
         field = re.split(rb"[\t\r\n]", data[start:], maxsplit=1)[0].decode(errors="replace")
         raise BadRecord(
@@ -188,6 +187,10 @@ class WriteTsv(WriteRows):
             blank=not self.keys,
             errors=self.errors,
         )
+
+
+def _escape_in(block: TextBlock) -> re.Match[bytes] | None:
+    return _ESCAPE_OR_NONE.search(block.utf8()) if b"\\" in block.data else None
 
 
 def _unescaped(field: str) -> str | None:

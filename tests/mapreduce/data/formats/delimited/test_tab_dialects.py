@@ -49,9 +49,10 @@ def test_pandas_tsv_is_read(tmp_path, cell):
     pandas = pytest.importorskip("pandas")
     path = tmp_path / "a.tsv"
     notes = ["plain"] * 20_000 + [cell]  # The unusual cell comes late in the file.
+    notes += [CELLS[0]]
     pandas.DataFrame({"id": "x", "note": notes, "n": "1"}).to_csv(path, sep="\t", index=False)
     expected = pandas.read_csv(path, sep="\t", dtype=str).to_dict("records")
-    rows = Dataset.read(path, format="tsv:escapes=no", infer_types=False)
+    rows = Dataset.read(path, infer_types=False)
     assert rows.collect(runner="inline", split_bytes=100_000) == expected
     assert rows.to_arrow(runner="inline").to_pylist() == expected
 
