@@ -5,7 +5,7 @@
     a glob      the files that match, and the files of the folders that match
 
 An existing file or folder takes precedence over a glob, so names may contain any characters. A glob
-that ends with a slash matches only folders, as in a shell.
+that ends with a slash matches only folders, and [^a] means [!a], as in a shell.
 
 Names that begin with . or _ are hidden, and so is everything in folders with such names: markers
 and unfinished output of jobs (`_SUCCESS`, `_temporary`), and files of editors and systems
@@ -25,6 +25,7 @@ from fnmatch import fnmatchcase
 
 import mapreduce.data.inputs.hidden_files as hidden_files
 from mapreduce.data.locations import SUCCESS
+from mapreduce.data.slices import InputSpec
 from mapreduce.errors import InputMissing
 
 WILDCARDS = "*?["
@@ -37,6 +38,8 @@ _MARKER = "_$folder$"
 Only files with this suffix are hidden, because a partition folder's name may end with it too.
 """
 _reads_folders = ContextVar("globs read folders", default=True)
+_predates_version_6 = ContextVar("listings follow a plan version below 6", default=False)
+_BRACKETS = re.compile(r"\[(\^?)(!?\]?[^]/]*\])")
 
 
 def reads_folders() -> bool:
@@ -52,6 +55,28 @@ def reading_folders(is_on: bool) -> Iterator[None]:
         yield
     finally:
         _reads_folders.reset(token)
+
+
+@contextlib.contextmanager
+def rules_of(spec: InputSpec) -> Iterator[None]:
+    """List files during the block as the plan version of an input's job does."""
+    token = _predates_version_6.set(spec.predates_version_6)
+    try:
+        with reading_folders(not spec.has_old_rules):
+            yield
+    finally:
+        _predates_version_6.reset(token)
+
+
+def for_fnmatch(pattern: str) -> str:
+    """Respell a glob's negations for `fnmatch`, which takes ^ for an ordinary character.
+
+    >>> for_fnmatch("[^_]*/[a[^]/^[^")
+    '[!_]*/[a[^]/^[^'
+    """
+    if "[^" not in pattern or _predates_version_6.get():
+        return pattern
+    return _BRACKETS.sub(lambda match: f"[!{match[2]}" if match[1] else match[0], pattern)
 
 
 def is_hidden(path: str) -> bool:
@@ -78,7 +103,7 @@ def split_glob(path: str, exists: Callable[[str], bool]) -> tuple[str, str]:
     parts = path.split("/")
     for count, part in enumerate(parts):
         if set(part) & set(WILDCARDS) and not exists("/".join(parts[: count + 1])):
-            pattern = "/".join(parts[count:])
+            pattern = for_fnmatch("/".join(parts[count:]))
             if pattern.endswith("/"):
                 pattern = pattern.rstrip("/") + "/**" * reads_folders()
             return "/".join(parts[:count]), pattern
@@ -162,7 +187,7 @@ def fits_as_data(name: str, part: str) -> bool:
 
 def matches(pattern: str, name: str) -> bool:
     """Return whether a glob matches `name`, or a folder in which `name` is not hidden."""
-    return _matches(name.split("/"), pattern.split("/"), fits_unless_hidden)
+    return _matches(name.split("/"), for_fnmatch(pattern).split("/"), fits_unless_hidden)
 
 
 def may_name(pattern: str, name: str) -> bool:

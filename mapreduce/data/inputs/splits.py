@@ -184,7 +184,7 @@ def find(
     storage = Sources(store, spec.folder)[source]
 
     def list_once() -> list[InputFile]:
-        with naming.reading_folders(not spec.has_old_rules):
+        with naming.rules_of(spec):
             files = lake_tables.find(storage, source, spec, uncut_bytes)
         has_folders = source in ("local", "store", "url") and not uploads.is_list(spec.path)
         if spec.has_old_rules or not has_folders:
@@ -209,7 +209,7 @@ def check(kind: Files, inputs: Sequence[InputSpec], store: Store) -> None:
         formats.reading(spec.format)
         source = source_for(kind, spec)
         try:
-            with naming.reading_folders(not spec.has_old_rules):
+            with naming.rules_of(spec):
                 next(iter(sources[source].find(spec.path, 1)), None)
         except InputMissing:
             if lake_tables.empty_table(sources[source], source, spec.path) is None:

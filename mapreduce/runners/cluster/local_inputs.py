@@ -15,7 +15,7 @@ from mapreduce.data.formats import hive
 from mapreduce.data.inputs import find, lake_tables
 from mapreduce.data.inputs.hidden_files import Overlooked
 from mapreduce.data.inputs.local_files import LocalSource
-from mapreduce.data.inputs.naming import split_glob
+from mapreduce.data.inputs.naming import for_fnmatch, split_glob
 from mapreduce.data.inputs.own_outputs import marked
 from mapreduce.data.inputs.reader import Sources
 from mapreduce.data.inputs.sources import InputFile, partitioned
@@ -62,7 +62,7 @@ def _is_local(path: str, is_in_store: Callable[[str], bool]) -> bool:
     is_there = path.startswith("/") and is_in_store(path)
     local = with_home(path)
     exists = lookup.is_visible if is_there else lookup.lexists
-    is_here = exists(local) or any(glob.iglob(local, recursive=True))  # noqa: PTH207
+    is_here = exists(local) or any(glob.iglob(for_fnmatch(local), recursive=True))  # noqa: PTH207
     if is_here and is_there:
         raise RequestError(
             f"{path!r} is on this machine and in the store: write {os.path.relpath(path)!r} for "

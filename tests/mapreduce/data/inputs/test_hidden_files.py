@@ -135,3 +135,12 @@ def test_stored_job_of_an_earlier_plan_version_skips_hidden_data_files(container
     monkeypatch.setattr(plan_version, "LATEST", 4)
     path = packed(folder_with("in", *PHOTOS), container)
     assert len(Job("read", input_format="whole").run(path, runner="inline")) == 2
+
+
+@pytest.mark.parametrize("prefix", ["", "file://"])
+def test_caret_negates_in_a_glob_except_in_stored_jobs(prefix, monkeypatch):
+    folder_with("in", "a.txt", "b.txt", "^c.txt", "_SUCCESS", "_d.txt")
+    assert read(f"{prefix}in/[^_b]*") == ["^c.txt", "a.txt"]
+    assert read(f"{prefix}in/[b^]*") == ["^c.txt", "b.txt"]
+    monkeypatch.setattr(plan_version, "LATEST", 5)
+    assert read(f"{prefix}in/[^b]*") == ["^c.txt", "b.txt"]
