@@ -1,6 +1,6 @@
 """The experiment of "An Implementation of MapReduce based on Dynamo", section 3, and its figure 5.
 
-    python -m examples.faces.experiment --figure docs/origins/figures/faces.svg
+    python -m examples.faces.experiment --figure docs/_pictures/faces.svg
 
 Compares jobs with 1, 2 and 4 mappers, on a cluster of three store nodes, with a single process
 without a store. All recognize faces (recognize.py) in the same photos (photos.py), on this machine.

@@ -28,7 +28,7 @@ from typing import IO, Any, cast
 import mapreduce.data.inputs.hidden_files as hidden_files
 import mapreduce.data.inputs.seekable as seekable
 from mapreduce.data.codecs import SHORT_TARS, Archive, archive_of, decompress
-from mapreduce.data.inputs.naming import is_hidden, may_be_overlooked
+from mapreduce.data.inputs.naming import in_data_folders, is_hidden, may_be_overlooked
 from mapreduce.data.inputs.seekable import SeekableFile, Window
 from mapreduce.data.locations import file_name
 from mapreduce.errors import BadRecord
@@ -48,7 +48,13 @@ _UNREADABLE = (
 
 
 def unpacked(
-    kind: Archive, path: str, content: Iterable[bytes], *, has_url: bool, is_literal: bool
+    kind: Archive,
+    path: str,
+    content: Iterable[bytes],
+    *,
+    has_url: bool,
+    is_literal: bool,
+    checks_folders: bool,
 ) -> Contents:
     """Yield the path and content of each file in an archive, except hidden files.
 
@@ -57,12 +63,11 @@ def unpacked(
 
     Raises `BadRecord` if the archive is corrupt or truncated, or contains only hidden files.
     Without `is_literal`, it must not repeat a name, as after `tar --update`, or have hidden files
-    that look like data. An empty file is treated as an empty archive.
+    that look like data, nor such folders with `checks_folders`. An empty file is an empty archive.
     """
     if codec := SHORT_TARS.get(Path(file_name(path).lower()).suffix):
         content = decompress(codec, content, path)
-    hidden = ""
-    hidden_data = []
+    hidden = []
     special = []  # members such as `__init__.py`, which begin with _ but are not hidden
     root = ""
     extensions = set()
@@ -70,10 +75,8 @@ def unpacked(
     with _unpack_errors(path):
         for name, opened in _READERS[kind](content):
             if is_hidden(inside := _normalized(name)):
-                hidden = inside
-                if may_be_overlooked(inside):
-                    hidden_data.append(inside)
-                    root = "./" * name.startswith("./")  # fsspec keeps this prefix
+                hidden.append(inside)
+                root = "./" * name.startswith("./")  # fsspec keeps this prefix
                 continue
             extensions.add(hidden_files.extension(inside))
             if Path(inside).name.startswith("_"):
@@ -87,10 +90,12 @@ def unpacked(
             yield inside, _read(f"{path}/{inside}", opened) if callable(opened) else opened
     if hidden and not extensions:
         raise BadRecord(
-            f"everything in {path!r} is hidden, such as {hidden!r}: names that begin with . or _ "
-            "are skipped; rename the files and pack them again"
+            f"everything in {path!r} is hidden, such as {hidden[-1]!r}: names that begin with . or "
+            "_ are skipped; rename the files and pack them again"
         )
-    if not is_literal and (hidden_data := hidden_files.without_notes(hidden_data, extensions)):
+    hidden_data = hidden_files.without_notes([*filter(may_be_overlooked, hidden)], extensions)
+    hidden_data += in_data_folders(hidden, extensions) if checks_folders else ()
+    if hidden_data and not is_literal:
         url = f"{kind}://{root}::{path}" if has_url and not codec else ""  # fsspec knows no .tgz
         raise BadRecord(hidden_files.refusal_of_archive(path, url, hidden_data, special))
 

@@ -3,7 +3,7 @@
 Such a name begins with _ and has an extension, unlike markers such as `_SUCCESS` and Parquet's
 `_metadata`. The file may be a photo that must not be lost, or another tool's file that must not
 become rows. So the user decides, with a second input that reads it or a glob that begins with
-`[!_]`.
+`[!_]`. The same holds for the files in a folder such as `_posts`, if the job reads their extension.
 
 Listings report these files through `naming.select`, which calls `note`. The members of an archive
 are checked by the task that unpacks it.
@@ -23,6 +23,11 @@ from mapreduce.data.outputs.parts import is_part
 from mapreduce.errors import JobError
 
 _DATA = re.compile(r"_(?!(lock|backup|temporary)-|(SUCCESS|(?i:README))\.).*\.\w+")
+_DATA_FOLDER = re.compile(
+    r"_(?!_.*__$|.*=|(_MACOSX|build|runs|jobs|logs|spark_metadata|delta_log|delta_index|change_data"
+    r"|symlink_format_manifest)$|(backup|lock|temporary|tmp|task_tmp|distcp)([-._]|$))"
+)
+"""Excludes partitions, and the work folders of this project and of other well-known tools."""
 _OF_NOTES = frozenset(
     [".txt", ".md", ".rst", ".log", ".json", ".yaml", ".yml", ".toml", ".xml", ".crc", ".avsc"]
 )
@@ -41,6 +46,15 @@ def looks_like_data(name: str) -> bool:
     [True, False, False, False]
     """
     return _DATA.fullmatch(name) is not None and not is_part(name)
+
+
+def may_hold_data(name: str) -> bool:
+    """Return whether a folder's name begins with _, but is not known to be a tool's own.
+
+    >>> [may_hold_data(name) for name in ("_posts", "_temporary", "__pycache__", "_year=2024")]
+    [True, False, False, False]
+    """
+    return _DATA_FOLDER.match(name) is not None
 
 
 def extension(path: str) -> str:
@@ -165,6 +179,8 @@ def _globs_for(
     ("'_*.py'", '')
     """
     path, *outer = links(input_path) if is_url(input_path) else [input_path]
+    typed = pattern.removesuffix("**") if path.endswith("/") else pattern
+    root = path[: -len(typed)] if typed else posixpath.join(path, "")
     folder, slash, last = path.rpartition("/")
     folder += slash
     is_mixed = False
@@ -178,14 +194,22 @@ def _globs_for(
             folder = posixpath.join(path, "**/")
             last = "*"
     rest = re.sub(r"^(\?|_|\[.*?\])", "", last)
-    endings = {posixpath.splitext(name)[1] if rest.endswith("*") else "" for name in names}
+    is_recursive = "**/" in folder
+    globs = set()
+    for name in names:
+        ending = posixpath.splitext(name)[1] if rest.endswith("*") else ""
+        if looks_like_data(posixpath.basename(name)):
+            globs.add(f"{folder}_{rest}{ending}")
+        else:
+            hidden = re.sub(r"(.*(^|/)_[^/]*)/.*", r"\1", name)
+            start = f"{hidden}/**" if is_recursive else posixpath.dirname(name)
+            globs.add(f"{root}{start}/{last}{ending}")
 
-    def quoted(name: str) -> str:
-        return repr("::".join([folder + name, *outer]))
+    def quoted(pattern: str) -> str:
+        return repr("::".join([pattern, *outer]))
 
-    including = (quoted(f"_{rest}{ending}") for ending in sorted(endings))
     excluding = f"{_WITHOUT}]{rest}"
     is_exact = not (is_mixed or last.startswith("[")) and all(
         fnmatchcase(posixpath.basename(name), excluding) for name in visible
     )
-    return ", ".join(including), quoted(excluding) if is_exact else ""
+    return ", ".join(map(quoted, sorted(globs))), quoted(folder + excluding) if is_exact else ""

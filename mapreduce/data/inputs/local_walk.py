@@ -20,10 +20,12 @@ from mapreduce.data.inputs.naming import (
     Fits,
     fits_as_data,
     fits_unless_hidden,
+    may_be_data_folder,
     reads_folders,
     select,
 )
 from mapreduce.data.inputs.publishing import between_commits, check_same, watching
+from mapreduce.data.locations import SUCCESS
 from mapreduce.data.outputs.appends import Appends
 from mapreduce.errors import JobError
 
@@ -161,6 +163,8 @@ class _Walk:
                 if not fits(name, first):
                     if not rest and fits_as_data(name, first) and lookup.is_file(folder / name):
                         files.append(prefix + name)
+                    elif below and may_be_data_folder(name):
+                        files += (f"{prefix}{name}/{f}" for f in _hidden_in(folder / name, below))
                     continue
                 mode, is_link = self._mode(folder / name, is_recursive="**" in below)
                 if not rest and stat.S_ISREG(mode):
@@ -212,6 +216,19 @@ class _Walk:
         if is_entered and Path(lookup.real_path(path)) in Path(self._real_path("")).parents:
             raise _bad_link(path, "contains the input itself")
         return mode, True
+
+
+def _hidden_in(folder: Path, pattern: _Parts) -> list[str]:
+    """Return the files in a hidden folder that would match, unless the folder belongs to an output.
+
+    The job does not read this folder, so it need not be readable.
+    """
+    with contextlib.suppress(PermissionError, JobError):
+        if not any(lookup.lexists(place / SUCCESS) for place in (folder.parent, folder)):
+            status = lookup.status(folder, follow_links=False)
+            if status and stat.S_ISDIR(status.st_mode):
+                return _Walk(folder, lambda path: None).names(pattern, fits_unless_hidden)
+    return []
 
 
 def _matching(folder: Path, part: str) -> list[str]:

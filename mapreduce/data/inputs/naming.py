@@ -11,7 +11,7 @@ Names that begin with . or _ are hidden, and so is everything in folders with su
 and unfinished output of jobs (`_SUCCESS`, `_temporary`), and files of editors and systems
 (`.ipynb_checkpoints`, `._a.txt`). A glob matches a hidden name only if it contains the first
 character: `/out/_*`. Partition folders (`_year=2024`, as in Spark) and Python's special modules
-(`__init__.py`) are not hidden. A job refuses to skip a hidden file that looks like data
+(`__init__.py`) are not hidden. A job refuses to skip a hidden file or folder that looks like data
 (`hidden_files`).
 
 Hadoop's placeholders for folders, which are named `NAME_$folder$`, are hidden too.
@@ -151,7 +151,10 @@ def select(
         left_out = sorted(set(names).difference(selected))
         data = [name for name in left_out if may_be_overlooked(name, parts)]
         read = map(hidden_files.extension, selected)
-        hidden_files.note(pattern, hidden_files.without_notes(data, read))
+        data = hidden_files.without_notes(data, read)
+        if not _predates_version_6.get():
+            data += in_data_folders(left_out, map(hidden_files.extension, selected), parts)
+        hidden_files.note(pattern, data)
         return selected
     if hidden := next((n for n in names if _matches(n.split("/"), parts, fnmatchcase)), None):
         raise InputMissing(
@@ -177,6 +180,37 @@ def may_be_overlooked(path: str, pattern: Sequence[str] = ("**",)) -> bool:
     """Return whether a hidden file looks like data and would match the glob if not hidden."""
     names = path.split("/")
     return hidden_files.looks_like_data(names[-1]) and _matches(names, pattern, fits_as_data)
+
+
+def may_be_data_folder(name: str) -> bool:
+    """Return whether a listing must look into a hidden folder, for `in_data_folders`."""
+    return hidden_files.may_hold_data(name) and not _predates_version_6.get()
+
+
+def in_data_folders(
+    hidden: Sequence[str], read: Iterable[str], pattern: Sequence[str] = ("**",)
+) -> list[str]:
+    """Return the files that are hidden only by folders such as `_posts`, and look like data.
+
+    `read` are the extensions that the job reads. A folder in or with a job's output is no data.
+
+    >>> in_data_folders(["_a/1.md", "_a/2.js", "_a/.3.md", "b/_SUCCESS", "b/_c/4.md"], [".md"])
+    ['_a/1.md']
+    """
+
+    def fits(name: str, part: str) -> bool:
+        return (fnmatchcase if hidden_files.may_hold_data(name) else fits_unless_hidden)(name, part)
+
+    def is_data(names: list[str]) -> bool:
+        places = (at for at, name in enumerate(names) if hidden_files.may_hold_data(name))
+        folders = ("".join(f"{name}/" for name in names[: at + n]) for at in places for n in (0, 1))
+        return outputs.isdisjoint(folders) and _matches(names, pattern, fits)
+
+    outputs = {name.removesuffix(SUCCESS) for name in hidden if name.endswith(SUCCESS)}
+    inside = [name for name in hidden if is_hidden(name) and not is_hidden(name.rpartition("/")[2])]
+    extensions = set(read if inside else ()) - {""}
+    alike = (name for name in inside if hidden_files.extension(name) in extensions)
+    return [name for name in alike if is_data(name.split("/"))]
 
 
 def fits_as_data(name: str, part: str) -> bool:

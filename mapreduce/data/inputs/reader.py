@@ -78,7 +78,14 @@ def _files_in(
             "each other; unpack the outer ones"
         )
     has_url = depth == 1 and part.source in ("local", "url")
-    members = unpacked(kind, part.path, content, has_url=has_url, is_literal=part.is_literal)
+    members = unpacked(
+        kind,
+        part.path,
+        content,
+        has_url=has_url,
+        is_literal=part.is_literal,
+        checks_folders=not part.predates_version_6,
+    )
     for name, stored in members:
         path = member_path(part.path, name)
         member = msgspec.structs.replace(part, path=path, start=0, stop=0, splittable=False)

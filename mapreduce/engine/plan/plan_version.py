@@ -25,7 +25,7 @@ samples its input, and thereby which part file receives a row.
 6. Times with nanoseconds are pandas objects instead of strings (`Slice.predates_version_6`).
    SQL that depends on the width of an integer gets one width for all files, or fails.
    A README is skipped beside tables, and so is an empty field at the end of every CSV row.
-   In a glob, `[^_]` negates.
+   In a glob, `[^_]` negates. A hidden folder that seems to hold data is an error.
 
 The version is a context variable because a job file may call `Dataset.to_job` itself.
 """

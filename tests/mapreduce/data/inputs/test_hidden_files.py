@@ -12,7 +12,7 @@ from mapreduce.engine.plan import plan_version
 from mapreduce.errors import BadRecord, JobError
 
 PHOTOS = "a.jpg", "may/b.jpg", "may/_DSC1.jpg", "_DSC2.NEF"
-NO_DATA = "_README.txt", "_schema.json", "_SUCCESS", "._a.txt", "_temporary/_a.txt", "_old.d/a.txt"
+NO_DATA = "_README.txt", "_schema.json", "_SUCCESS", "._a.txt", "_temporary/_a.txt", "_build/a.txt"
 
 
 @pytest.fixture(autouse=True)
@@ -144,3 +144,38 @@ def test_caret_negates_in_a_glob_except_in_stored_jobs(prefix, monkeypatch):
     assert read(f"{prefix}in/[b^]*") == ["^c.txt", "b.txt"]
     monkeypatch.setattr(plan_version, "LATEST", 5)
     assert read(f"{prefix}in/[^b]*") == ["^c.txt", "b.txt"]
+
+
+PAGES = ["a.md", "blog/b.md"]
+POSTS = ["_posts/2024/c.md", "blog/_old/d.md"]
+WORK = [
+    *(f"{folder}/e.md" for folder in ("__pycache__", "__MACOSX", "_build", "_temporary", "_out")),
+    *("_out/_SUCCESS", "done/_SUCCESS", "done/_extra/e.md", "_css/e.css", "_posts/.e.md"),
+]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("given", "visible", "hidden"),
+    [
+        ("in", PAGES, POSTS),
+        ("file://in/", PAGES, POSTS),
+        ("in/**/*.md", PAGES, POSTS),
+        ("in/b*/", PAGES[1:], POSTS[1:]),
+        ("in.zip", PAGES, POSTS),
+    ],
+)
+def test_error_gives_globs_that_read_a_hidden_folder_or_leave_it_out(given, visible, hidden):
+    packed(folder_with("in", *PAGES, *POSTS, *WORK), "zip")
+    including, excluding = remedies(given)
+    assert read(excluding) == visible
+    assert read(excluding if "zip" in given else given, *including) == sorted(visible + hidden)
+
+
+@pytest.mark.parametrize("container", ["", "zip"])
+def test_work_folders_are_skipped_and_so_are_all_hidden_folders_in_stored_jobs(
+    container, monkeypatch
+):
+    assert read(packed(folder_with("in", *PAGES, *WORK), container)) == PAGES
+    monkeypatch.setattr(plan_version, "LATEST", 5)
+    assert read(packed(folder_with("in", *POSTS), container)) == PAGES

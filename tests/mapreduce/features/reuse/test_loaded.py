@@ -67,7 +67,7 @@ def test_input_that_per_process_reads_while_loading_counts_for_every_task():
         ("data/*.txt", "data/words/log.txt"),
         ("data/*", "data/.words.txt"),
         ("data/**/log*.txt", "data/catalog.txt"),
-        ("data", "data/_words/log.txt"),
+        ("data", "data/_build/log.txt"),
     ],
 )
 def test_file_that_the_input_does_not_select_counts_if_read_while_loading(
