@@ -8,7 +8,7 @@ from dynamo.cli.health.problem import Problem, start
 from dynamo.cli.views import node_view
 from dynamo.config import ClusterConfig
 from dynamo.disk import outdated
-from dynamo.net.client import refusals
+from dynamo.net.server import outdated_advice
 
 
 def problems(observation: Observation, config: ClusterConfig) -> list[Problem]:
@@ -105,7 +105,7 @@ def _store_problems(
     for problem in node_problems.problems(answers, observation.refusals_of(config.node_addresses)):
         if problem.name == "node_down" and _has_refused(problem.server, config):
             lists = ring["preference_lists"] if isinstance(ring, Mapping) else ()
-            message = refusals.message(config, problem.server, answers, lists)
+            message = outdated_advice.message(config, problem.server, answers, lists)
             yield Problem.from_error("node_outdated", message, "", problem.server)
         else:
             yield problem

@@ -2,7 +2,7 @@
 
 Such a database has lost its log, or is an old copy of the disk. It may contain values whose
 tombstones the other nodes have dropped. Nobody can tell such a value from the only copy of a write,
-so the node refuses to serve, and an operator decides (`dynamo.net.client.refusals`).
+so the node refuses to serve, and an operator decides (`dynamo.net.server.outdated_advice`).
 
 The node never discards the database by itself, because all replicas may be outdated at once.
 """

@@ -25,9 +25,8 @@ from dynamo.files.catalog.leases import PATIENCE
 from dynamo.files.listing import summarize
 from dynamo.keyfiles import Role
 from dynamo.net import layout, wire
-from dynamo.net.client import refusals
 from dynamo.net.identity import Identity
-from dynamo.net.server import exporter, node_metrics, relocation
+from dynamo.net.server import exporter, node_metrics, outdated_advice, relocation
 from dynamo.net.server.client_liveness import Witness
 from dynamo.net.server.collector_thread import collecting, lease_s
 from dynamo.net.server.disk_identity import DiskIdentity, claim, identify
@@ -237,7 +236,7 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
         witness.close()
         disk.close()
     if loop.node.gossip.has_refused:
-        raise NodeFailed(refusals.ask_for_message(config, name))
+        raise NodeFailed(outdated_advice.ask_for_message(config, name))
 
 
 def _exit_if_gone(name: str, disk: LocalDisk) -> None:

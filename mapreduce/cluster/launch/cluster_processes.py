@@ -247,10 +247,12 @@ class ClusterProcesses:
     def _raise_refusals(self, started: Sequence[Server], *other_failures: str) -> None:
         """Raise `NodesOutdated` if nodes among `started` have refused their disks."""
         if refused := list(filter(self._has_refused, started)):
-            from dynamo.net.client import refusals  # slow to import
+            from dynamo.net.server import outdated_advice  # slow to import
 
             self._stop(refused)  # they may still be exiting
-            messages = [refusals.ask_for_message(self._config, node.name) for node in refused]
+            messages = [
+                outdated_advice.ask_for_message(self._config, node.name) for node in refused
+            ]
             raise NodesOutdated("\n".join([*other_failures, *messages]))
 
     def _has_refused(self, server: Server) -> bool:

@@ -3,7 +3,7 @@
 import pytest
 
 from dynamo.disk import outdated
-from dynamo.net.client import refusals
+from dynamo.net.server import outdated_advice
 from mapreduce.cluster.launch.loopback import write_config
 
 LISTS = [("n1", "n2", "n3"), ("n1", "n2", "n4"), ("n2", "n3", "n4")]
@@ -39,7 +39,7 @@ def message(tmp_path, others):
             outdated.note_refusal(node.name, node.data)
     answers = {name: ANSWERS[state] for name, state in states.items()}
     has_ring = any(isinstance(answer, dict) for answer in answers.values())
-    return refusals.message(config, "n1", answers, LISTS if has_ring else ())
+    return outdated_advice.message(config, "n1", answers, LISTS if has_ring else ())
 
 
 @pytest.mark.parametrize(
