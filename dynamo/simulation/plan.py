@@ -228,8 +228,7 @@ class Plan:
         if seed % BAD_BLOCKS_EVERY == 0 and not (plan.lost_domains or plan.absent_disks):
             plan = plan.with_bad_blocks()
         if seed % TORN_EVERY == 3 and not plan.bad_blocks:
-            # Torn owners can't rule out a write of which only a corrupt copy remains.
-            plan = replace(plan, torn_logs=2, bit_flips=0)
+            plan = replace(plan, torn_logs=2)
         if seed % LARGE_VALUES_EVERY == 0:
             plan = replace(plan, large_bytes=stream(seed, "large values").choice((0, 0, 60)))
         needs_replicas = plan.hosts or plan.absent_disks or plan.bad_blocks or plan.late_losses

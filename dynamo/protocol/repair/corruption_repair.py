@@ -8,6 +8,10 @@ An acknowledged write is on W of N owners. If this node was one of them, W - 1 o
 store it, so any N - W + 1 other owners include it (`Settings.sources`). The repair needs that
 many copies, not counting bootstrapping owners and corrupt copies. If too few remain, it waits
 for replies from all other owners, which together hold everything that has survived.
+
+If no owner has a copy, the corrupt copy is dropped only if an owner *vouches* for the partition
+(`dynamo.protocol.replica.bootstrap`). An owner that is only `BEHIND` must suffice, because its
+bootstrap waits for this repair.
 """
 
 import math
@@ -25,6 +29,7 @@ from dynamo.protocol.messages import (
     Envelope,
     ErrorReason,
     ErrorReply,
+    FetchCopiesReply,
 )
 from dynamo.protocol.replica.replica import Replica
 from dynamo.protocol.requests.quorum import ReplicaReads
@@ -237,6 +242,12 @@ class _Repair(ReplicaReads):
         self.id = id
         self.key = key
         self.moved_at = self.wake_at = now
+        self._has_behind_answer = False
+
+    def on_reply(self, envelope: Envelope) -> None:
+        super().on_reply(envelope)
+        if isinstance(envelope.message, FetchCopiesReply):
+            self._has_behind_answer |= envelope.message.is_behind
 
     @property
     def awaited(self) -> list[str]:
@@ -249,9 +260,9 @@ class _Repair(ReplicaReads):
 
     @property
     def has_copy(self) -> bool:
-        """Whether an owner has sent a copy, or a complete owner has said that there is none."""
-        has_complete_answer = not self.incomplete.issuperset(self.answered)
-        return has_complete_answer or any(copy.context for copy in self.answer())
+        """Whether an owner has sent a copy, or a vouching owner has said that there is none."""
+        is_vouched = self._has_behind_answer or not self.incomplete.issuperset(self.answered)
+        return is_vouched or any(copy.context for copy in self.answer())
 
     def can_succeed(self, up: Collection[str]) -> bool:
         """Return whether there will be enough replies once the owners in `up` have replied."""

@@ -76,7 +76,7 @@ class Bench:
 
     def step(self, *envelopes: Envelope) -> StepResult:
         step = self.node.step(envelopes, self.now, self.now)
-        self.disk.commit(step.writes, sync=step.sync)
+        self.disk.commit(step.writes, sync=step.sync, use_reserve=self.node.deletes_only)
         self.node.on_committed()
         return step
 

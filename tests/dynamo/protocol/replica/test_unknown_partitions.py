@@ -43,7 +43,7 @@ class Cluster(Benches):
         before, bench.disk = bench.disk, disk
         addresses = {one: member.address for one, member in cluster_of(self.ring).members.items()}
         first = initial_state(addresses, len(self.ring.owners), bench.settings.n)
-        bench.node = Node(name, first, bench.settings, disk, next(self._incarnations))
+        bench.node = Node(name, first, bench.settings, disk, next(self._incarnations), disk.full)
         bench.step()
         return before
 
@@ -289,3 +289,42 @@ def test_torn_node_copies_a_partition_that_it_gained_in_the_lost_end():
     restart_with_torn_logs(cluster, "n2")
     cluster.run(2.0)
     assert cluster.ring.partition_of(cluster.key) in cluster.unknown()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("torn", ["n1 n2", "n1 n2 n3"])
+def test_torn_owners_do_not_wait_for_a_corrupt_copy_that_neither_of_them_has(torn):
+    cluster = Cluster()
+    cluster.hold(cluster.key, version("kept"), "n3")
+    intact = set(cluster.copies("n3"))
+    cluster["n3"].node.records.promise(cluster.key, 7)
+    cluster["n3"].step()
+    [promise] = set(cluster.copies("n3")) - intact
+    cluster["n3"].disk.flip_bit(promise, 3)
+    restart_with_torn_logs(cluster, *torn.split())
+    cluster.run(8.0)
+    assert cluster.get() == (b"kept",)
+    assert not any(bench.node.acceptor.obstacle(cluster.key) for bench in cluster.benches.values())
+
+
+@pytest.mark.slow
+def test_empty_owners_do_not_vouch_that_a_corrupt_copy_was_never_acknowledged():
+    cluster = Cluster()
+    [place] = cluster.copies("n1")
+    cluster["n1"].disk.flip_bit(place, 3)
+    cluster.unmount("n2", "n3")
+    assert cluster["n1"].node.corruption.status()["waits_for"] == {cluster.key: "no other copy"}
+
+
+@pytest.mark.slow
+def test_torn_and_full_owners_serve_unless_they_lack_a_value():
+    cluster = Cluster()
+    for bench in cluster.benches.values():
+        bench.disk.full = "the disk is full"
+    restart_with_torn_logs(cluster, "n1", "n2", "n3")
+    cluster.run(8.0)
+    partition = cluster.ring.partition_of(cluster.key)
+    pending = {name: list(bench.node.bootstrap.pending) for name, bench in cluster.benches.items()}
+    assert pending == {"n1": [], "n2": [], "n3": [partition]}
+    assert "its disk is full" in cluster["n3"].node.bootstrap.obstacle(partition)
+    assert cluster.get() == (b"kept",)
