@@ -17,18 +17,23 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import msgspec
 
 from dynamo.errors import UNDECODABLE, ConfigError
 from dynamo.system.atomic import replacing
 
+if TYPE_CHECKING:
+    import zipfile
+
 FOLDER = "keys"
 """The default folder of the servers' key, beside cluster.ini."""
 SERVER_KEY = "server.key"
 ENVIRONMENT = "DYNAMO_KEY"
 """The environment variable with the path of the clients' default key file."""
+NOT_STORED = "an access key, which every user of the cluster could then read"
+_MAX_FILE_BYTES = 1 << 20
 
 Z85Key = Annotated[str, msgspec.Meta(pattern=r"^[0-9a-zA-Z.\-:+=^!/*?&<>()\[\]{}@%$#]{40}$")]
 
@@ -134,6 +139,28 @@ def read(path: str | os.PathLike[str]) -> KeyFile:
         reason = re.sub(r"`[^`]*` matching regex .*? -", "a key of 40 characters -", str(error))
         raise ConfigError(f"{path} is not a key file: {reason}") from None
     return msgspec.structs.replace(key, path=str(path.absolute()))
+
+
+def decode(data: bytes) -> KeyFile | None:
+    """Return the key in a file's contents, or None if the file is not a key file."""
+    try:
+        return msgspec.json.decode(data, type=KeyFile)
+    except UNDECODABLE:
+        return None
+
+
+def is_key_file(file: "Path | zipfile.Path") -> bool:
+    """Return whether a file is an access key, which must not be sent along with other files.
+
+    Only names such as `server.key` and `ann.key.old` are examined, so that few files are opened.
+    """
+    if ".key" not in file.name:
+        return False
+    try:
+        with file.open("rb") as contents:
+            return decode(contents.read(_MAX_FILE_BYTES)) is not None
+    except OSError:  # a file that can't be read can't be sent either
+        return False
 
 
 def _is_too_permissive(mode: int, owner: int) -> bool:

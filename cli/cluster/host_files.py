@@ -182,7 +182,7 @@ class HostFiles:
         ended = self._run(READ.format(file=ssh.shell_path(str(there))), subject=there)
         if ended.status or not ended.lines:
             raise self._unusable(there.parent, ended)
-        return cluster_keys.decode(ended.lines[0].removeprefix("contains ").encode())
+        return keyfiles.decode(ended.lines[0].removeprefix("contains ").encode())
 
     def _place_key(self, here: Path, there: PurePosixPath, copy: bool) -> None:
         enter = ENTER.format(folder=ssh.shell_path(f"{there.parent}/"))

@@ -12,9 +12,9 @@ from urllib.parse import quote
 
 import msgspec
 
+from dynamo import keyfiles
 from dynamo.config import ClusterConfig, NodeConfig
 from dynamo.errors import UNDECODABLE, ConfigError
-from dynamo.keyfiles import SERVER_KEY
 from dynamo.system import atomic, lookup
 from mapreduce.cluster.launch import cluster_keys
 from mapreduce.cluster.launch.cluster_processes import Say
@@ -32,7 +32,7 @@ class KnownFolder(msgspec.Struct, frozen=True):
         """Return the cluster's present and past public keys, or none if its data or key is gone."""
         if not (lookup.entries(self.data) and lookup.exists(self.key_file)):
             return set()
-        key = cluster_keys.decode(Path(self.key_file).read_bytes())
+        key = keyfiles.decode(Path(self.key_file).read_bytes())
         return cluster_keys.lineage(key) if key else set()
 
 
@@ -48,7 +48,7 @@ def remember(config: ClusterConfig, host: str, warn: Say) -> None:
             current = KnownFolder(
                 folder=lookup.real_path(config.path.parent),
                 data=lookup.real_path(node.data),
-                key_file=lookup.real_path(config.keys / SERVER_KEY),
+                key_file=lookup.real_path(config.keys / keyfiles.SERVER_KEY),
             )
             _record(node, current)
     except OSError as error:

@@ -9,7 +9,7 @@ from typing import BinaryIO
 
 import click
 
-from dynamo import files
+from dynamo import files, keyfiles
 from dynamo.cli.views import show
 from dynamo.errors import BeingPublished, FileMissing, RequestError
 from dynamo.files import Manifest, Progress
@@ -45,8 +45,18 @@ def plan_uploads(sources: Sequence[str], target: str, *, recursive: bool) -> lis
             uploads.append(_upload(source, f"{folder}/{source.name}" if inside else target))
         else:
             raise RequestError(f"no such file or folder: {source}")
+    if len(sources) > 1 or lookup.is_dir(sources[0]):
+        uploads = list(_without_keys(uploads))
     _check(uploads)
     return uploads
+
+
+def _without_keys(uploads: Sequence[Upload]) -> Iterator[Upload]:
+    for upload in uploads:
+        if keyfiles.is_key_file(upload.source):
+            click.echo(f"warning: skipped {upload.source}, {keyfiles.NOT_STORED}", err=True)
+        else:
+            yield upload
 
 
 def _folder(source: Path, target: str, above: tuple[Path, ...] = ()) -> Iterator[Upload]:

@@ -308,8 +308,16 @@ class DynamoFileSystem(FileTree):
         maxdepth: int | None = None,
         **options: Any,
     ) -> None:
-        """Upload files, and with `recursive` folders, from the local `lpath` to `rpath`."""
-        pairs = Selector(LocalFileSystem(), recursive, maxdepth).plan(lpath, rpath, self)
+        """Upload files, and with `recursive` folders, from the local `lpath` to `rpath`.
+
+        An access key is left out with a warning, unless it is the only source.
+        """
+        selector = Selector(LocalFileSystem(), recursive, maxdepth)
+        pairs = selector.plan(lpath, rpath, self)
+        for key in [pair for pair in pairs if keyfiles.is_key_file(Path(pair.source))]:
+            if selector.paths(lpath) != [key.source]:
+                self._warn(f"skipped {key.source}, {keyfiles.NOT_STORED}")
+                pairs.remove(key)
         self._check_targets(pairs)
         # Delete old `_SUCCESS` files first, except in a transaction, which may be discarded,
         # and in the mode "create", which replaces nothing.

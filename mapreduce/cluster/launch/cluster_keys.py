@@ -9,13 +9,12 @@ import shutil
 import time
 from pathlib import Path
 
-import msgspec
 from msgspec.structs import replace
 
 from dynamo import keyfiles
 from dynamo.config import ClusterConfig
 from dynamo.config.sections import read_sections
-from dynamo.errors import UNDECODABLE, ConfigError
+from dynamo.errors import ConfigError
 from dynamo.keyfiles import KeyFile
 from dynamo.system import atomic, lookup
 
@@ -75,14 +74,6 @@ def check(config: ClusterConfig) -> None:
             f"{config.path}"
         )
     keyfiles.read(path)
-
-
-def decode(data: bytes) -> KeyFile | None:
-    """Return the key in a file's contents, or None if the file is not a key file."""
-    try:
-        return msgspec.json.decode(data, type=KeyFile)
-    except UNDECODABLE:
-        return None
 
 
 def next_revision(current: KeyFile, new: KeyFile) -> KeyFile:

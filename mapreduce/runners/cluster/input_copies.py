@@ -26,6 +26,7 @@ from dynamo.files.catalog import damage
 from dynamo.files.manifest import Manifest, digest_of
 from dynamo.files.ranges import chunks_between
 from dynamo.store import Store
+from mapreduce.cluster import uploaded_keys
 from mapreduce.cluster.records import may_read
 from mapreduce.data.inputs import uploads
 from mapreduce.data.inputs.local_walk import real_path
@@ -163,6 +164,7 @@ def upload(store: Store, inputs: Inputs, shown: bool = True) -> list[Copy]:
     A copy's path contains a hash of its contents. So an existing copy is uploaded again only
     if it is damaged or another user has replaced it.
     """
+    uploaded_keys.check(copy.source for copy in inputs.copies)
     stored = _stored(store, [*(copy.path for copy in inputs.copies), *inputs.lists])
     stored = _undamaged(store, stored)
     present = [copy for copy in inputs.copies if _has_size(copy, stored)]

@@ -15,7 +15,7 @@ import msgspec
 from dynamo import users
 from dynamo.errors import DynamoError, RequestError, Unreachable
 from dynamo.files.catalog import folders
-from mapreduce.cluster import records, url_passwords
+from mapreduce.cluster import records, uploaded_keys, url_passwords
 from mapreduce.cluster.connection import Record, Unanswered
 from mapreduce.cluster.master.calls import replacement
 from mapreduce.data.locations import paths_in_store
@@ -164,6 +164,7 @@ class Submission:
         sidefiles.check_files(self.spec)
         with tempfile.TemporaryDirectory() as folder:
             spec = item_index.with_indexes(modules.zipped(self.spec, Path(folder)), Path(folder))
+            uploaded_keys.check_side_files(spec)
             return sidefiles.uploaded(spec, self._store)
 
 
