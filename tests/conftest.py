@@ -171,10 +171,6 @@ def no_hedged_requests(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture(autouse=True)
 def reset_one_time_warnings() -> None:
     """Reset the once-per-process warnings, which an earlier test may have triggered."""
-    for name in (
-        "features.environments.masking",
-        "runners.cluster.connections",
-        "data.remote.ssh_transport",
-    ):
+    for name in "features.environments.masking", "runners.cluster.connections":
         if module := sys.modules.get(f"mapreduce.{name}"):
             module._warn_once.cache_clear()

@@ -19,7 +19,6 @@ import fsspec
 import psutil
 import pytest
 
-from mapreduce.data.remote import known_hosts
 from tests.cli.cluster.sshd import ssh_server
 
 with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # asyncore warns
@@ -43,7 +42,7 @@ def server(kind):
 
 @contextlib.contextmanager
 def sftp_server():
-    """Run an SFTP server, and configure its login key in fsspec, also for child processes."""
+    """Run an SFTP server, and configure its login key and host key, also for child processes."""
     with (
         tempfile.TemporaryDirectory() as folder,
         ssh_server(Path(folder, "sshd")) as sshd,
@@ -52,8 +51,9 @@ def sftp_server():
         key = f"{folder}/sshd/user_key"
         login = {"key_filename": key, "allow_agent": False, "look_for_keys": False}
         patch.setitem(fsspec.config.conf, "sftp", login)
-        patch.setattr(known_hosts, "FILES", (f"{folder}/sshd/known_hosts",))
         patch.setenv("FSSPEC_SFTP", json.dumps(login))
+        Path(folder, ".ssh").symlink_to("sshd")
+        patch.setenv("HOME", folder)
 
         def drop_connections():
             for process in psutil.Process(sshd.pid).children(recursive=True):

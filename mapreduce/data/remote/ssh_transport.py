@@ -1,14 +1,10 @@
 """An SSH connection that checks the server's key before it sends a password or any data."""
 
-import functools
-import logging
 from typing import Any
 
 from paramiko import SSHException, Transport
 
 import mapreduce.data.remote.known_hosts as known_hosts
-
-log = logging.getLogger("mapreduce.sftp")
 
 WINDOW_BYTES = 8 << 20
 """The SSH flow-control window. It is larger than one read, so the server need not pause."""
@@ -41,9 +37,14 @@ class CheckedTransport(Transport):  # type: ignore[misc]
                 f"be another server; if its key has changed, run ssh-keygen -R '{self._server}' "
                 "and connect once with sftp"
             )
+        elif not same:
+            refusal = (
+                f"its key is not in {known_hosts.FILES[0]}. If {shown.fingerprint} is the right "
+                "fingerprint, run this on each machine that uses the server: mkdir -p ~/.ssh && "
+                f"echo '{self._server} {shown.get_name()} {shown.get_base64()}' >> "
+                f"{known_hosts.FILES[0]}"
+            )
         else:
-            if not same:
-                _warn_once(self._server, shown.fingerprint)
             return
         self.close()
         raise SSHException(refusal)
@@ -52,13 +53,3 @@ class CheckedTransport(Transport):  # type: ignore[misc]
 def _kind_of(algorithm: str) -> str:
     """Return the key type that a signature algorithm uses."""
     return "ssh-rsa" if algorithm in ("rsa-sha2-256", "rsa-sha2-512") else algorithm
-
-
-@functools.cache
-def _warn_once(server: str, fingerprint: str) -> None:
-    log.warning(
-        "warning: the SFTP server %s is not in known_hosts, so its key %s is not checked; "
-        "connect once with sftp, on each machine that uses it",
-        server,
-        fingerprint,
-    )

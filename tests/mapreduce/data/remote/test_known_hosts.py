@@ -26,7 +26,7 @@ def server():
 @pytest.fixture
 def known(server):
     """Return the known_hosts file, and the host name and keys for building its lines."""
-    file = Path(known_hosts.FILES[0])
+    file = Path(known_hosts.FILES[0]).expanduser()
     name, right = file.read_text().split(" ", 1)
     return file, {"name": name, "right": right, "other": file.with_name("user_key.pub").read_text()}
 
@@ -41,21 +41,21 @@ def write(server, folder):
         ("# ours\n@cert-authority * {other}\nbroken\n{name} {other}{name} {right}", "known"),
         ("elsewhere,[127.0.0.?]:* {other}", "differs from that in .*known_hosts:1"),
         ("{name} {right}@revoked * {right}", "revoked in .*known_hosts:2"),
-        ("*,!{name} {other}", "unknown"),
+        ("*,!{name} {other}", "not in ~/.ssh/known_hosts"),
     ],
 )
-def test_sftp_output_is_refused_if_the_host_key_differs_or_is_revoked(
-    lines, outcome, server, known, tmp_path, caplog
-):
+def test_sftp_output_needs_a_known_host_key(lines, outcome, server, known, tmp_path):
     file, parts = known
     file.write_text(lines.format(**parts))
-    if outcome in ("known", "unknown"):
-        write(server, tmp_path)
-        assert ("is not in known_hosts" in caplog.text) == (outcome == "unknown")
-    else:
-        with pytest.raises((DynamoError, OSError), match=outcome):
+    if outcome != "known":
+        with pytest.raises((DynamoError, OSError), match=outcome) as raised:
             write(server, tmp_path)
-    assert (tmp_path / "out").exists() == (outcome in ("known", "unknown"))
+        assert not (tmp_path / "out").exists()
+        if not outcome.startswith("not in"):
+            return
+        subprocess.run(str(raised.value).partition("uses the server: ")[2], shell=True, check=True)
+    write(server, tmp_path)
+    assert (tmp_path / "out").exists()
 
 
 def test_backups_and_archives_check_hashed_known_hosts_entries(server, known, tmp_path):
