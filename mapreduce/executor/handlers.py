@@ -91,6 +91,7 @@ def _run_map_or_reduce(
         host.next_update,
         current_folder(),
         keeps_pieces=subjob.spec.reuses,
+        url_variables=env,
     )
     with (
         loaded.code.task(subjob, task_spec) as program,

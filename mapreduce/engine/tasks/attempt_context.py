@@ -2,7 +2,7 @@
 
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -40,6 +40,8 @@ class AttemptEnvironment(NamedTuple):
     """Local inputs and outputs are relative to this folder, as user code may call `chdir`."""
     keeps_pieces: bool = False
     """Whether pieces are kept for reuse. They then expire later, and are always compressed."""
+    url_variables: Mapping[str, str] = {}
+    """The values of the names, such as `${TOKEN}`, in the URLs of inputs."""
 
 
 class Selection:
