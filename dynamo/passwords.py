@@ -1,32 +1,53 @@
-"""Finds the passwords in URLs such as `ftp://ann:PASSWORD@host/path`, and hides them."""
+"""Finds the secrets in URLs, and hides them: passwords, access tokens and signatures.
+
+A variable in their place, as in `ftp://ann:${PASSWORD}@host/path`, is not a secret.
+"""
 
 import re
 
-_WITH_PASSWORD = re.compile(
+_SECRET = re.compile(
     r"""
+    (?<![\w+.-])(?:git\+)?https?://
+    ([\w.=+~-]{20,})(?=(?::|:x-oauth-basic)?@)  # a user name that is an access token
+    |
     (?<![\w+.-])
     (?!(?:file|local|memory|zip|tar|github)://)  # these have no login, but may have : and @
-    ([A-Za-z][\w+.-]*://[^\s/:\[]*:)  # the user name may be an email address
-    (?!\d+[\s?\#'",;:)])  # a port, which is followed by a query or by the rest of a message
-    [^/\n]+@
+    [A-Za-z][\w+.-]*://
+    (?:
+        [^\s/:\[]*:  # the user name may be an email address
+        (?!\d+[\s?\#'",;:)])  # a port, which is followed by a query or by the rest of a message
+        (?!(?:\$\{\w+\}|x-oauth-basic)@)  # GitHub documents this constant
+        ([^/\n]+)
+        | \w+:(?!\d*/)([\w+=/]+)  # Base64, which may contain slashes
+    )(?=@)
+    |
+    [?&;](?i:password|pwd)=(?!\$\{)([^\s&;\#'"]+)
+    |
+    [?&;](?i:sig|(?:x-amz-|x-goog-)?signature|(?:access_|private_|x-amz-security-)?token|api_?key)=
+    (?!\$\{)([^\s&;\#'"]{8,})
     """,
     re.VERBOSE,
 )
+"""Matches a secret as its last group, together with the text before it."""
 
 
 def is_in(text: str) -> bool:
-    """Return whether a string contains a URL with a password.
+    """Return whether a string contains a URL with a secret.
 
     >>> is_in("zip://a.csv::ftp://ann:x@host/all.zip"), is_in("http://host:8080?from=ann@host")
     (True, False)
     """
-    return "@" in text and _WITH_PASSWORD.search(text) is not None
+    return "://" in text and _SECRET.search(text) is not None
 
 
 def hidden(text: str) -> str:
-    """Replace the password of each URL in a string by asterisks.
+    """Replace the secrets of each URL in a string by asterisks.
 
     >>> hidden("no input 'sftp://ann:p@ss@host/a'")
     "no input 'sftp://ann:***@host/a'"
     """
-    return _WITH_PASSWORD.sub(r"\1***@", text) if "@" in text else text
+    return _SECRET.sub(_without_secret, text) if "://" in text else text
+
+
+def _without_secret(match: re.Match[str]) -> str:
+    return match[0].removesuffix(match[match.lastindex or 0]) + "***"

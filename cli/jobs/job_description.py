@@ -23,7 +23,7 @@ from dynamo.errors import DynamoError, RequestError
 from dynamo.store import Store
 from mapreduce.data import formats
 from mapreduce.data.formats.pickled import WritePickle
-from mapreduce.data.inputs import InputSpec
+from mapreduce.data.inputs import InputSpec, url_variables
 from mapreduce.data.locations import is_scan
 from mapreduce.engine.plan import plan_version
 from mapreduce.engine.plan.options import JobOptions, StepOptions, names
@@ -75,7 +75,7 @@ def describe(
             folder=folder,
         )
         env = variables.resolved(flags.get("env", ()))
-        with variables.applied(env), masked_output(env):
+        with variables.applied(env), masked_output(env), url_variables.using(env):
             job = _complete_job(code, code_spec, flags, env)
             # Make uploaded inputs relative, or they would be looked up in the store.
             measured = [os.path.relpath(path) if path in local else path for path in inputs]

@@ -4,6 +4,7 @@ import functools
 import os
 from collections.abc import Callable
 from concurrent.futures import wait
+from contextvars import copy_context
 
 from dynamo.system.threads import ThreadPool, call_here
 
@@ -20,7 +21,7 @@ def _threads(pid: int) -> ThreadPool:
 
 
 def in_parallel(*calls: Callable[[], object]) -> None:
-    """Run all calls concurrently and wait for them.
+    """Run all calls concurrently, with the caller's context variables, and wait for them.
 
     If several calls fail, the error of the earliest argument is raised.
 
@@ -30,7 +31,7 @@ def in_parallel(*calls: Callable[[], object]) -> None:
     [1, 2]
     """
     *others, own = calls
-    submitted = [_threads(os.getpid()).submit(call) for call in others]
+    submitted = [_threads(os.getpid()).submit(copy_context().run, call) for call in others]
     last = call_here(own)
     # Run here any call that no pool thread has started, so that nested uses can't deadlock.
     futures = [

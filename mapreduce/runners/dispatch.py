@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from msgspec.structs import replace
 
 from mapreduce.data.held_files import written_files
+from mapreduce.data.inputs import url_variables
 from mapreduce.data.locations import with_home
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.processes import inheritance
@@ -46,6 +47,7 @@ def run_with(
     with (
         _sparing_cleanup(),
         _beside_program(spec, runner) as (spec, receive_logs),
+        url_variables.using(spec.env),
         pipes.copied(spec, progress=progress is True) as spec,
         display.opened(progress, is_inline=runner == "inline") as shown,
     ):

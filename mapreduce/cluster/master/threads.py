@@ -1,6 +1,7 @@
 """Runs blocking calls in threads, so that gevent's event loop never blocks."""
 
 from collections.abc import Callable
+from contextvars import copy_context
 from typing import Any, ParamSpec, TypeVar
 
 import gevent
@@ -28,7 +29,7 @@ class Threads:
         pool = get_hub().threadpool if self._is_closed else self._pool
         self._calls += 1
         try:
-            result, error = pool.apply(_caught, (function, *args), kwargs)
+            result, error = pool.apply(_caught, (copy_context().run, function, *args), kwargs)
         finally:
             self._calls -= 1
         if error is not None:

@@ -1,6 +1,6 @@
 """Reads slices of input files from any source, decompressing them and unpacking archives."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
@@ -12,6 +12,7 @@ from mapreduce.data.formats import ReadFormat, hive
 from mapreduce.data.formats.ranges import BlocksReader
 from mapreduce.data.inputs.local_files import LocalSource, open_unchanged
 from mapreduce.data.inputs.sources import BLOCK_BYTES, InputSource
+from mapreduce.data.inputs.url_variables import UrlVariables
 from mapreduce.data.locations import file_name, member_path
 from mapreduce.data.slices import NUMBERED, Reader, Slice, Source
 from mapreduce.errors import BadRecord
@@ -99,18 +100,19 @@ def _files_in(
 
 
 class Sources(dict[Source, InputSource]):
-    """The sources of input, each opened at its first use."""
+    """The sources of input, each opened at its first use. `env` is as for `UrlVariables`."""
 
-    def __init__(self, store: Store, folder: str = "") -> None:
+    def __init__(self, store: Store, folder: str = "", env: Mapping[str, str] | None = None):
         self._store = store
         self._folder = folder
+        self._variables = UrlVariables(env)
 
     def __missing__(self, source: Source) -> InputSource:
-        opened = self[source] = _open_source(source, self._store, self._folder)
+        opened = self[source] = _open_source(source, self._store, self._folder, self._variables)
         return opened
 
 
-def _open_source(source: Source, store: Store, folder: str) -> InputSource:
+def _open_source(source: Source, store: Store, folder: str, variables: UrlVariables) -> InputSource:
     # Imported at first use, because importing fsspec takes longer than a small task.
     match source:
         case "store":
@@ -134,7 +136,7 @@ def _open_source(source: Source, store: Store, folder: str) -> InputSource:
         case "url":
             from mapreduce.data.inputs.url import UrlSource
 
-            return UrlSource(folder)
+            return UrlSource(folder, variables)
 
 
 class AnyReader:

@@ -22,6 +22,7 @@ from mapreduce.data import remote
 from mapreduce.data.inputs.local_walk import WalkedFile, real_path
 from mapreduce.data.inputs.sources import Extent, InputFile, changed
 from mapreduce.data.inputs.url_listing import WALKED, files_at
+from mapreduce.data.inputs.url_variables import UrlVariables
 from mapreduce.data.locations import anchored, links
 from mapreduce.data.remote import FileSystem, buckets, lookups, versions
 from mapreduce.data.slices import Slice
@@ -58,8 +59,9 @@ class UrlSource:
     file. The path of a local archive is relative to `folder`.
     """
 
-    def __init__(self, folder: str) -> None:
+    def __init__(self, folder: str, variables: UrlVariables) -> None:
         self._folder = folder
+        self._variables = variables
         self._files: dict[str, File] = {}
         self._versions: dict[str, str] = {}
         """The version of each outermost file (an archive, or the file itself) at `prepare`."""
@@ -69,17 +71,18 @@ class UrlSource:
 
     def find_with_logs(self, path: str, split_bytes: int) -> tuple[Iterable[InputFile], list[str]]:
         """Return the result of `find`, and the folders in which a Delta table's log was seen."""
-        with remote.job_errors(path, "looked up", "the input "):
+        with self._variables.hiding(path), remote.job_errors(path, "looked up", "the input "):
             try:
-                fs, inside = remote.opened(path, refresh=True)
+                fs, inside = remote.opened(self._variables.expanded(path), refresh=True)
                 infos, with_logs = files_at(fs, inside, path)
                 files = {name: File.from_info(fs, *entry) for name, entry in infos.items()}
                 files = _settled(files, split_bytes)
             except FileNotFoundError as error:
+                cause = remote.safe_cause(path, error)
                 if failure := lookups.web_failure(error):
-                    raise JobError(f"the input {path!r} can't be looked up: {failure}") from error
+                    raise JobError(f"the input {path!r} can't be looked up: {failure}") from cause
                 reason = error.__cause__ or f"there is nothing at {error.filename or error}"
-                raise InputMissing(path, str(reason)) from error
+                raise InputMissing(path, str(reason)) from cause
 
         @functools.cache
         def any_serves_ranges() -> bool:
@@ -93,15 +96,18 @@ class UrlSource:
                 return (file.size_bytes or 0) > split_bytes and _serves_ranges(file)
             return any_serves_ranges()
 
-        found = (
-            _with_links(_input_file(path, name, file, in_ranges), file, infos[name][1].get(WALKED))
-            for name, file in files.items()
-        )
-        return found, [remote.url_of(path, folder) for folder in with_logs]
+        def url_of(inside: str) -> str:
+            return self._variables.restored(remote.url_of(path, inside), path)
+
+        def described(name: str, file: File) -> InputFile:
+            plain = _input_file(url_of(file.path), name, file, in_ranges)
+            return _with_links(plain, file, infos[name][1].get(WALKED))
+
+        return map(described, files, files.values()), list(map(url_of, with_logs))
 
     def names_in(self, folder: str) -> list[str] | None:
-        with remote.job_errors(folder, "listed", ""):
-            return lookups.names_in(*remote.opened(folder, refresh=True))
+        with self._variables.hiding(folder), remote.job_errors(folder, "listed", ""):
+            return lookups.names_in(*remote.opened(self._variables.expanded(folder), refresh=True))
 
     def prepare(self, slices: Sequence[Slice]) -> None:
         self._files = {}
@@ -110,10 +116,10 @@ class UrlSource:
             url = anchored(part.path, self._folder)
             outermost = links(url)[-1]
             is_new = outermost not in self._versions
-            file = self._files[part.path] = _look_up(part, url, refresh=is_new)
+            file = self._files[part.path] = self._look_up(part, url, refresh=is_new)
             _check_version(part, part.version, file.version)
             if is_new:
-                outer = file if url == outermost else _look_up(part, outermost)
+                outer = file if url == outermost else self._look_up(part, outermost)
                 self._versions[outermost] = outer.version
 
     def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
@@ -121,7 +127,7 @@ class UrlSource:
         # stop iterating once they have all their bytes.
         last = b""
         try:
-            with remote.job_errors(part.path, "read", ""):
+            with self._variables.hiding(part.path), remote.job_errors(part.path, "read", ""):
                 for block in _read(self._files[part.path], part, start, stop):
                     if last:
                         yield last
@@ -135,7 +141,16 @@ class UrlSource:
 
     def _check_unchanged(self, part: Slice) -> None:
         outermost = links(anchored(part.path, self._folder))[-1]
-        _check_version(part, self._versions[outermost], _look_up(part, outermost).version)
+        _check_version(part, self._versions[outermost], self._look_up(part, outermost).version)
+
+    def _look_up(self, part: Slice, url: str, *, refresh: bool = True) -> File:
+        """Fetch the metadata of `url`, which is the slice's file or the archive around it."""
+        with self._variables.hiding(url), remote.job_errors(part.path, "read", ""):
+            try:
+                fs, inside = remote.opened(self._variables.expanded(url), refresh=refresh)
+                return File.from_info(fs, inside, fs.info(inside))
+            except FileNotFoundError as error:
+                raise _gone(part, error) from remote.safe_cause(url, error)
 
 
 # Planning ----------------------------------------------------------------------------------------
@@ -159,10 +174,7 @@ def _settled(files: dict[str, File], split_bytes: int) -> dict[str, File]:
     return files | {name: file.looked_up_again() for name, file in recent.items()}
 
 
-def _input_file(
-    input_url: str, name: str, file: File, in_ranges: Callable[[File], bool]
-) -> InputFile:
-    url = remote.url_of(input_url, file.path)
+def _input_file(url: str, name: str, file: File, in_ranges: Callable[[File], bool]) -> InputFile:
     with remote.job_errors(url, "read", ""):
         if file.size_bytes == 0 and _is_empty(file):
             return InputFile(url, name, file.version, ())
@@ -204,16 +216,6 @@ def _serves_ranges(file: File) -> bool:
 
 
 # Reading -----------------------------------------------------------------------------------------
-
-
-def _look_up(part: Slice, url: str, *, refresh: bool = True) -> File:
-    """Fetch the metadata of `url`, which is the slice's file or the archive that contains it."""
-    with remote.job_errors(part.path, "read", ""):
-        try:
-            fs, inside = remote.opened(url, refresh=refresh)
-            return File.from_info(fs, inside, fs.info(inside))
-        except FileNotFoundError as error:
-            raise _gone(part, error) from error
 
 
 def _gone(part: Slice, error: FileNotFoundError) -> JobError:

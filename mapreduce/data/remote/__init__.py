@@ -199,7 +199,12 @@ def job_errors(url: str, participle: str, subject: str | None = None) -> Iterato
             raise
         hint = "" if is_clear else ", its protocol does not support that"
         reason = str(error) or f"{type(error).__name__}{hint}"
-        cause: Exception | None = error
-        if passwords.is_in(url):  # a traceback would show the URL in the library's error
-            cause = PermissionError("access was refused") if is_refusal(error) else None
-        raise JobError(f"{subject or ''}{url!r} can't be {participle}: {reason}") from cause
+        message = f"{subject or ''}{url!r} can't be {participle}: {reason}"
+        raise JobError(message) from safe_cause(url, error)
+
+
+def safe_cause(url: str, error: Exception) -> Exception | None:
+    """Return `error`, or a substitute if its traceback could show a secret of the URL."""
+    if passwords.is_in(url) or "${" in url:
+        return PermissionError("access was refused") if is_refusal(error) else None
+    return error

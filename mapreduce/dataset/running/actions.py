@@ -8,6 +8,7 @@ from typing import Any
 from dynamo.store import Store
 from mapreduce.api import JOB_INPUTS, Step
 from mapreduce.data.formats import FILES, by_ending
+from mapreduce.data.inputs import url_variables
 from mapreduce.data.locations import KEYS
 from mapreduce.dataset.base import records
 from mapreduce.dataset.base.arguments import check_choice
@@ -30,6 +31,7 @@ from mapreduce.dataset.verbs import writers
 from mapreduce.engine.plan.options import suggestion
 from mapreduce.engine.usercode.current import REJECTED
 from mapreduce.errors import JobError
+from mapreduce.features.environments import variables
 from mapreduce.job import Job
 from mapreduce.runners.result import import_pandas
 
@@ -219,7 +221,8 @@ def with_inferred_types(last: Node, options: Options, how: dict[str, Any]) -> Op
     if inference.OPTION in options or inference.reads_pipes(last):
         return options
     input_format = options.get("input_format", "auto")
-    types = inference.infer(last, lambda: store_of(how), input_format)
+    with url_variables.using(variables.resolved(options.get("env", ()))):
+        types = inference.infer(last, lambda: store_of(how), input_format)
     return {**options, inference.OPTION: types}
 
 

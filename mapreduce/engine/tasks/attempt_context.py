@@ -11,6 +11,7 @@ from dynamo.store import Store
 from mapreduce.api import Context, Step
 from mapreduce.data.formats import Batch
 from mapreduce.data.inputs import Files, InputSpec
+from mapreduce.data.inputs.reader import Sources
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.plan.specs import MapOutputUpdate, MapTask, SubjobSpec, TaskSpec, slices_of
 from mapreduce.engine.shuffle.ordering import Ordering
@@ -42,6 +43,9 @@ class AttemptEnvironment(NamedTuple):
     """Whether pieces are kept for reuse. They then expire later, and are always compressed."""
     url_variables: Mapping[str, str] = {}
     """The values of the names, such as `${TOKEN}`, in the URLs of inputs."""
+
+    def sources(self) -> Sources:
+        return Sources(self.store, self.folder, self.url_variables)
 
 
 class Selection:

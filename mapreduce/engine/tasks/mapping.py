@@ -15,7 +15,7 @@ from mapreduce.data.formats.pickled import WritePickle
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.data.inputs import Reader, Slice, Split
 from mapreduce.data.inputs.mixed_formats import MixCheck, members_to_read
-from mapreduce.data.inputs.reader import AnyReader, Fetched, Sources
+from mapreduce.data.inputs.reader import AnyReader, Fetched
 from mapreduce.data.locations import ITEMS
 from mapreduce.engine.plan import plan_version
 from mapreduce.engine.plan.specs import INTERMEDIATE_FORMAT
@@ -118,7 +118,7 @@ def read_batches(
         wanted = wanted._replace(parses_tables=item_tables.are_worthwhile(whole.slices))
     fetched = [] if split is whole else sampling.to_fetch(whole, split)
     read_split = Split(tuple(fetched)) if fetched else split
-    sources = Sources(task.environment.store, task.environment.folder)
+    sources = task.environment.sources()
     # A format with an explicit `trust` option does not match here, so the user's choice applies.
     is_pickle = input_format == INTERMEDIATE_FORMAT
     untrusted = pickled_input.protect(task, split.slices, sources) if is_pickle else ()
@@ -165,7 +165,7 @@ def _with_final_errors(
 
 def find_sections(task: AttemptContext) -> list[Slice]:
     """Cut the task's split into slices that can be read alone: see `ReadFormat.sections`."""
-    reader = AnyReader(Sources(task.environment.store, task.environment.folder))
+    reader = AnyReader(task.environment.sources())
     reader.prepare(task.map_task.split.slices)
     input_format = formats.reading(task.input.format)
     sections: list[Slice] = []

@@ -36,6 +36,7 @@ from mapreduce.columns.known_types import NO_HINT, ColumnTypes, Hint, KnownTypes
 from mapreduce.data import formats, inputs
 from mapreduce.data.codecs import archive_of, codec_of
 from mapreduce.data.formats import typed_output
+from mapreduce.data.inputs.reader import AnyReader
 from mapreduce.data.locations import file_name
 from mapreduce.data.outputs import Part, is_main
 from mapreduce.data.slices import Slice
@@ -213,7 +214,7 @@ def _first_file(task: AttemptContext, form: Any) -> Any:
     if not (form.takes_input_types or has_rows_by_name or _only_copies(task)):
         return nothing
     folder = task.environment.folder
-    reader = inputs.open_reader(task.environment.store, folder)
+    reader = AnyReader(task.environment.sources())
     reader.prepare([first])
     for file, file_reader in inputs.files_of(_with_file_size(first), reader, read, folder):
         return form.hint_like(read.row_type(file, file_reader), by_position=read.pairs)

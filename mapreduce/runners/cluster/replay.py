@@ -78,7 +78,9 @@ def replay(store: Store, record: JobRecord, task: TaskName) -> Generator[Pair, N
         key = store_keys.split_points(record.run, spec.first_pass(task.step))
         if (split_points := store.get(key).value) is not None:
             pieces.put(key, split_points)  # tasks read them from `pieces`
-        environment = AttemptEnvironment(store, pieces, "store", scratch, side_files)
+        environment = AttemptEnvironment(
+            store, pieces, "store", scratch, side_files, url_variables=spec.env
+        )
         replayed = _Replay(spec, record.run, task, splits, reducers, task_code, environment)
         pairs = replayed.mapped() if task.kind == "map" else replayed.reduced()
         for key, value in resources.enter_context(contextlib.closing(pairs)):

@@ -15,6 +15,7 @@ from dynamo.keyfiles import Role
 from mapreduce import Cluster, Job, Mapper, Reducer, Step
 from mapreduce.data.inputs import Slice, uploads
 from mapreduce.data.inputs.url import RANGE_BYTES, UrlSource
+from mapreduce.data.inputs.url_variables import UrlVariables
 from mapreduce.engine.plan import store_keys
 from mapreduce.errors import InputChanged, InputMissing
 from mapreduce.runners.cluster import input_copies
@@ -257,7 +258,7 @@ def as_ann(cluster, ann, monkeypatch, tmp_path):
 @pytest.mark.usefixtures("as_ann")
 def test_reading_a_replaced_url_input_fails_before_returning_any_data(ann, eve):
     put(ann, "/url/large", bytes(2 * RANGE_BYTES))
-    source = UrlSource("")
+    source = UrlSource("", UrlVariables())
     [file] = source.find("dynamo:///url/large", 1)
     part = Slice(file.path, 0, file.size_bytes, version=file.version, source="url")
     source.prepare([part])

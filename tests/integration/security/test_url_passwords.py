@@ -1,4 +1,4 @@
-"""The password in a URL reaches neither a cluster's store nor a message."""
+"""The password, token or signature in a URL reaches neither a cluster's store nor a message."""
 
 import base64
 import http.server
@@ -26,6 +26,7 @@ from tests.mapreduce import logins
 from tests.support.running import running
 
 SECRET = "red-kite-42"
+TOKEN = "a1B2" * 5
 
 
 def closed_url(scheme):
@@ -40,6 +41,15 @@ def closed_url(scheme):
         ("sftp://ann:two words@host", "sftp://ann:***@host"),
         ("zip://a.csv::http://:token@host/all.zip", "zip://a.csv::http://:***@host/all.zip"),
         ("ftp://ann@example.org:x@host/a", "ftp://ann@example.org:***@host/a"),
+        ("s3://AKIA1:a/b+c@bucket/x", "s3://AKIA1:***@bucket/x"),
+        (f"git+https://{TOKEN}:x-oauth-basic@host", "git+https://***:x-oauth-basic@host"),
+        (f"https://host/a?sv=1&sig={TOKEN}&sp=r", "https://host/a?sv=1&sig=***&sp=r"),
+        (f"'http://host?X-Amz-Signature={TOKEN}'", "'http://host?X-Amz-Signature=***'"),
+        ("jdbc:mysql://host/db;user=ann;Password=x", "jdbc:mysql://host/db;user=ann;Password=***"),
+        ("https://ann:${PASSWORD}@host/a?sig=${SIGNATURE}&password=${PASSWORD}", None),
+        (f"https://host/prices?token=ETH&page_token={TOKEN}", None),
+        (f"abfs://{TOKEN}@account/a", None),
+        ("http://localhost:80/a@b", None),
         ("ftp://ann@host:21/a:b@c", None),
         ("'ftp://ann@host:21' is down; ask bo@host", None),
         ("git+ssh://git@host:org/repo@main", None),
@@ -56,6 +66,8 @@ def test_only_passwords_are_hidden(url, shown):
 @pytest.mark.slow
 def test_cluster_refuses_a_password_and_stores_nothing(common_cluster):
     url = closed_url("ftp")
+    with_variable = url.replace(SECRET, "${PASSWORD}")
+    signed = f"http://127.0.0.1:{free_ports(1)[0]}/a.txt?sig={SECRET}"
     with Cluster(common_cluster.path) as cluster:
         before = list(cluster.store.list("job:"))
         for submit in (
@@ -65,6 +77,9 @@ def test_cluster_refuses_a_password_and_stores_nothing(common_cluster):
             lambda: cluster.run(Job("set", reducers=0, params={"db": url + "/{n}$"}), "range:1"),
             lambda: cluster.run(Job("pip", reducers=0, requirements=[f"-i {url}"]), "range:1"),
             lambda: Dataset.from_items([1]).write(url, cluster=cluster),
+            lambda: cluster.run(Job("out", reducers=0), "range:1", output=with_variable),
+            lambda: cluster.run(Job("in", reducers=0), signed),
+            lambda: cluster.run(Job("set", reducers=0, params={"link": signed}), "range:1"),
         ):
             with pytest.raises(JobError, match="every user of the cluster can read") as raised:
                 submit()
@@ -127,7 +142,7 @@ def web_server():
 
 def refusal(url, cluster):
     with pytest.raises(JobError) as raised:
-        cluster.run(Job("refused", reducers=0), url)
+        cluster.run(Job("refused", reducers=0), "range:1", output=url)
     return str(raised.value)
 
 

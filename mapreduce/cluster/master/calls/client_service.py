@@ -24,6 +24,7 @@ from mapreduce.cluster.master.dispatcher import Dispatcher
 from mapreduce.cluster.master.run_driver import RunDriver
 from mapreduce.cluster.master.stored import runs
 from mapreduce.cluster.records import JobRecord
+from mapreduce.data.inputs import url_variables
 from mapreduce.data.locations import is_url
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.plan.specs import JobSpec
@@ -123,7 +124,7 @@ class ClientService(Control):
         url_passwords.check(spec)
         self._check_paths(records.new(spec))
         self._check_rules(spec.owner, spec.output)
-        with self._new(spec.name), self._dispatcher.vault.sealed(spec) as spec:
+        with self._new(spec.name), self._sealed(spec) as spec:
             spec = self._blocking(records.check, self._store, spec, code)
             record = self._blocking(
                 records.create, self._store, spec, code, self._term, login.get()
@@ -142,7 +143,7 @@ class ClientService(Control):
             return self._create(spec, code)
         old = self._owned_record(name)
         replacement.check_replaceable(old)
-        with self._dispatcher.reserving(name), self._dispatcher.vault.sealed(spec) as spec:
+        with self._dispatcher.reserving(name), self._sealed(spec) as spec:
             self._blocking(records.recover_output, self._store, old)
             spec = self._blocking(records.check, self._store, spec, code, old)
             record = self._replacing_record(old, spec)
@@ -162,7 +163,7 @@ class ClientService(Control):
         with (
             self._dispatcher.reserving(name),
             self._writing_to(spec),
-            self._dispatcher.vault.sealed(spec) as spec,
+            self._sealed(spec) as spec,
         ):
             self._blocking(records.recover_output, self._store, old)
             spec = self._blocking(records.complete, spec, code)
@@ -176,6 +177,13 @@ class ClientService(Control):
             self._records[name] = record
         self._begin(run)
         return self.record(name)
+
+    @contextlib.contextmanager
+    def _sealed(self, spec: JobSpec) -> Iterator[JobSpec]:
+        """Hide the job's variables as `Vault.sealed` does, but let its inputs' URLs use them."""
+        vault = self._dispatcher.vault
+        with vault.sealed(spec) as sealed, url_variables.using(vault.opened(sealed).env):
+            yield sealed
 
     def _replacing_record(self, old: JobRecord, spec: JobSpec) -> JobRecord:
         arguments = old, spec, self._term, login.get()
@@ -195,7 +203,7 @@ class ClientService(Control):
         with (
             self._new(spec.name),
             self._writing_to(spec),
-            self._dispatcher.vault.sealed(spec) as spec,
+            self._sealed(spec) as spec,
         ):
             arguments = spec, code, run_id, self._scheduler, self._dispatcher.knows_all_jobs
             run = self._blocking(runs.plan_new, self._store, *arguments)
@@ -282,10 +290,11 @@ class ClientService(Control):
         try:
             self._check_rules(before.owner or caller.get().name, before.output)
             spec, _ = self._blocking(records.read_spec, self._store, name)
-            self._check_needs(self._dispatcher.vault.opened(spec))
-            run = self._blocking(
-                runs.plan, self._store, before, run_id, self._scheduler, self._term, reuse_options
-            )
+            spec = self._dispatcher.vault.opened(spec)
+            self._check_needs(spec)
+            arguments = before, run_id, self._scheduler, self._term, reuse_options
+            with url_variables.using(spec.env):
+                run = self._blocking(runs.plan, self._store, *arguments)
             if not self._dispatcher.save(name):
                 raise JobError(f"job {name!r} was removed meanwhile")
         except BaseException:
