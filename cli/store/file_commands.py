@@ -14,7 +14,6 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
-from dynamo import files
 from dynamo.cli.common_options import hide_s3_option, json_option
 from dynamo.cli.options import config_option, open_store
 from dynamo.cli.store.file_counter import FileCounter, counting
@@ -24,7 +23,7 @@ from dynamo.errors import DynamoError, FileMissing, IsAFolder
 from dynamo.file_system.core import DynamoFileSystem
 from dynamo.file_system.selection import Pair, Selector
 from dynamo.files import listing, paths
-from dynamo.files.catalog import calls, parts, trash
+from dynamo.files.catalog import parts, trash
 from dynamo.store import Store
 
 
@@ -43,26 +42,6 @@ class _Files(DynamoFileSystem):
 
     def _plan(self, selector: Selector, source: Any, target: Any) -> list[Pair]:
         return super()._plan(replace(selector, keeps_names=True), source, target)
-
-    def _check_moved(self, pairs: Sequence[Pair], source: Any) -> None:
-        """Also raise if moving a folder that a pattern matches would replace a file.
-
-        The target folder itself may exist, so that an interrupted move can be repeated.
-        """
-        super()._check_moved(pairs, source)
-        matches = self.matches(source)
-        sources = {
-            pair.target: pair.source
-            for pair in pairs
-            if not pair.is_folder and not matches.keys().isdisjoint(paths.parents(pair.source))
-        }
-        for target, reading in calls.read_all(self.store, sources):
-            # An interrupted move can leave the same file at both paths.
-            if files.newest(target, reading) != files.stat(self.store, sources[target]):
-                raise FileExistsError(
-                    f"{target!r} exists already: remove it, or name the folder that contains "
-                    f"{sources[target]!r} without a pattern and with a trailing slash"
-                )
 
     def matches(self, source: Any) -> dict[str, str]:
         """Return the fsspec type of each path that the patterns among the sources match."""
@@ -146,7 +125,7 @@ def mv(sources: tuple[str, ...], target: str, recursive: bool, config: ClusterCo
 
     SOURCE becomes TARGET, or goes into it if TARGET is a folder or ends with /. If SOURCE ends with
     /, the folder's contents are moved. The matches of a quoted pattern go into TARGET. Files at the
-    target are replaced, except by a folder that a pattern matches; `dynamo undelete` restores them.
+    target are replaced, except by a folder that is moved whole; `dynamo undelete` restores them.
 
     \b
     Examples:

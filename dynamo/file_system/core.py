@@ -373,8 +373,9 @@ class DynamoFileSystem(FileTree):
         """Move files or folders within the store.
 
         Only manifests are written, and after a failure each file is in at least one place.
-        A folder can't be moved into itself or merged with another folder. A move to the same
-        place does nothing. A transaction does not delay or undo a move. `options` are ignored.
+        A folder can't be moved into itself, and replaces no file unless its name ends with /.
+        A move to the same place does nothing. A transaction does not delay or undo a move.
+        `options` are ignored.
         """
         source = os.fspath(path1) if isinstance(path1, os.PathLike) else path1
         selector = Selector(self, recursive, maxdepth)
@@ -386,6 +387,7 @@ class DynamoFileSystem(FileTree):
         with self._whole_outputs(selector, source, selected) as pairs:
             pairs += self._plan(selector, source, path2)
             self._check_moved(pairs, source)
+            self._check_merged(pairs, selector, source, selected)
             links = moves.moves_of(self.store, _sources_by_target(pairs))
         folders = {pair.source: pair.target for pair in pairs if pair.is_folder}
         self._copy_made_folders(pairs)
@@ -435,6 +437,29 @@ class DynamoFileSystem(FileTree):
             if is_whole and folder == self._strip_protocol(source) and self.exists(target):
                 raise FileExistsError(
                     f"{target!r} exists already: remove it, or move the contents, {folder + '/'!r}"
+                )
+
+    def _check_merged(
+        self, pairs: Sequence[Pair], selector: Selector, source: Any, selected: Collection[str]
+    ) -> None:
+        """Raise if moving a folder would replace a file, unless its name has a trailing slash.
+
+        The target folder itself may exist, so that an interrupted move can be repeated.
+        """
+        names = map(os.fspath, [source] if isinstance(source, str) else source)
+        merged = set(selector.paths(name for name in names if name.endswith("/")))
+        sources = {
+            target: file
+            for target, file in _sources_by_target(pairs).items()
+            if posixpath.dirname(file) in selected
+            and merged.isdisjoint(["/", *paths.parents(file)])
+        }
+        for target, reading in calls.read_all(self.store, sources):
+            # An interrupted move can leave the same file at both paths.
+            if files.newest(target, reading) != files.stat(self.store, sources[target]):
+                raise FileExistsError(
+                    f"{target!r} exists already: remove it, or move the folder that contains "
+                    f"{sources[target]!r} alone, without a pattern and with a trailing slash"
                 )
 
     def _plan(self, selector: Selector, source: Any, target: Any) -> list[Pair]:

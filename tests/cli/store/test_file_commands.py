@@ -111,8 +111,8 @@ def test_interrupted_copy_or_move_prints_the_command_that_completes_it(
     assert contents(store) == kept | {f"{copy}/a": A, f"{copy}/sub/b": B}
 
 
-@pytest.mark.parametrize("sources", ["/d/s*", "/d/s*/", "/d/*", "/d/**", "/c /d/s*"])
-def test_folder_that_a_pattern_moves_replaces_no_file(dynamo, store, sources):
+@pytest.mark.parametrize("sources", ["/d/s*", "/d/s*/", "/d/*", "/d/**", "/c /d/s*", "/c /d/sub"])
+def test_moved_folder_replaces_no_file(dynamo, store, sources):
     write_many(store, {"/e/sub/b": b"kept"})
     failed(dynamo("mv", *sources.split(), "/e/"), 2, "'/e/sub/b' exists already")
     assert contents(store) == TREE | {"/e/sub/b": b"kept"}

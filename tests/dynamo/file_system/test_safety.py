@@ -127,6 +127,7 @@ def test_move_removes_only_the_files_that_it_copied(fs, monkeypatch):
         ("/", "/all", "into itself"),
         ("/*", "/e/", "into itself|source too"),
         ("/d", "/e", "exists already"),
+        (["/d"], ["/e/d"], "exists already"),
         (["/d/x", "/e/d/x"], "/f/", "would both become"),
         (["/d/x", "/e/d/x"], "/d/", "would both become"),
         (["/d/x", "/e/d/x"], ["/e/d/x", "/d/x"], "source too"),
