@@ -28,7 +28,7 @@ from mapreduce.data.formats import Batch, ReadFormat
 from mapreduce.data.inputs.sources import Extent, InputFile
 from mapreduce.data.locations import SCAN_NEWEST, SCAN_SIBLINGS
 from mapreduce.data.slices import Reader, Slice
-from mapreduce.errors import JobError
+from mapreduce.errors import InputMissing, JobError
 
 SIBLINGS_COUNTER = "scan_keys_with_siblings"
 OWN_KEYS_COUNTER = "scan_own_keys_left_out"
@@ -48,6 +48,8 @@ class ScanSource:
                 f"{path!r} names keys that the cluster keeps for files, jobs and access: give the "
                 "prefix of an application's keys, or the path of a file without `scan:`"
             )
+        if "*" in prefix and not any(self._store.list(prefix, limit=1)):
+            raise InputMissing(path, f"* is not a wildcard here: read {path.partition('*')[0]}")
         owners = enumerate(partition_owners(self._store))
         return [InputFile(path, "", "", tuple(Extent(at, at + 1, nodes) for at, nodes in owners))]
 

@@ -31,8 +31,7 @@ def warnings(run: Run, subjob: Subjob, results: Sequence[TaskResult]) -> Iterato
     for index, counters in scans.items():
         path = inputs[index].path
         if has_read_all and not counters["map_input_records"]:
-            hint = ", in which * is not a wildcard" if "*" in path else ""
-            yield f"{path} is empty: no key of an application begins with this prefix{hint}"
+            yield f"{path} is empty: no key of an application begins with this prefix"
         yield from _scan_warnings(run, path, counters)
 
 

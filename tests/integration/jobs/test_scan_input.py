@@ -221,9 +221,10 @@ def test_overlapping_scans_give_each_key_once_for_each_read(cluster):
 
 
 def test_scan_warns_about_prefixes_without_keys(cluster):
-    result = run(cluster, "scan:nothing:", "scan:user:*")
-    assert warnings(result).count("* is not a wildcard") == 1
-    assert "scan:nothing: is empty" in warnings(result)
+    assert "scan:nothing: is empty" in warnings(run(cluster, "scan:nothing:"))
+    for path in "scan:user:*", "scan-newest:user:*:name":
+        with pytest.raises(JobError, match=r"not a wildcard here: read scan\S*:user:$"):
+            run(cluster, path)
     assert Dataset.read("scan:nothing:").sort().collect(cluster=cluster) == []
 
 
