@@ -176,7 +176,7 @@ class UrlOutput(TreeOutput):
     def remove_folder(self, name: str) -> None:
         self._fs.invalidate_cache()
         with contextlib.suppress(Exception):
-            self._fs.rm(self._path(name), recursive=True)
+            buckets.delete_files(self._fs, self._path(name))
         # A path without a slash is a bucket, which we must not delete.
         with contextlib.suppress(Exception):
             if "/" in self._root.strip("/") and not self._list():

@@ -37,8 +37,8 @@ from dynamo.errors import DynamoError
 from dynamo.system.threads import call_here
 from mapreduce.data.locations import links
 from mapreduce.data.refusals import is_refusal
+from mapreduce.data.remote.buckets import delete_files, protocols_of
 from mapreduce.data.remote.buckets import has_buckets as has_buckets
-from mapreduce.data.remote.buckets import protocols_of
 from mapreduce.data.remote.ftp import FtpLogin
 from mapreduce.data.remote.logins import Login
 from mapreduce.data.remote.lookups import WEB
@@ -157,8 +157,7 @@ def delete_folder(url: str) -> None:
         # asyncio looks up host names in a thread pool, and Python's pools now refuse work.
         get_loop().set_default_executor(_NoThreads())
     with job_errors(url, "deleted"):
-        fs, path = opened(url, refresh=True)
-        fs.rm(path, recursive=True)
+        delete_files(*opened(url, refresh=True))
 
 
 class _NoThreads(ThreadPoolExecutor):

@@ -7,6 +7,7 @@ s3fs's option `fixed_upload_size` uploads a file in parts of equal size, which l
 78 GiB.
 """
 
+import contextlib
 import gzip
 import time
 from typing import Any
@@ -72,6 +73,18 @@ def move(fs: Any, path: str, to: str) -> None:
     if "abfs" in protocols_of(fs):
         _await_copy(fs, to)
     fs.rm_file(path)
+
+
+def delete_files(fs: Any, path: str) -> None:
+    """Delete a folder and its files, one by one if an object store refuses a bulk delete.
+
+    s3fs ignores the objects that a bulk delete has refused, so the folder is listed again.
+    """
+    with contextlib.suppress(OSError if has_buckets(fs) else FileNotFoundError):
+        fs.rm(path, recursive=True)
+    fs.invalidate_cache()
+    for left in fs.find(path) if has_buckets(fs) else ():
+        fs.rm_file(left)
 
 
 def _await_copy(fs: Any, path: str) -> None:

@@ -3,6 +3,7 @@
 import pytest
 
 from dynamo.store import MemoryStore
+from mapreduce import Dataset
 from mapreduce.data import inputs
 from mapreduce.data.inputs import InputSpec
 from mapreduce.data.outputs import open_output
@@ -52,6 +53,22 @@ def test_s3_output_created_by_another_client_is_detected() -> None:
         output.check_absent()
     with pytest.raises(OutputExists):
         open_output("local", f"{folder}/out/part-00000", MemoryStore()).check_absent()
+
+
+def test_old_output_is_deleted_although_the_server_refuses_bulk_deletes(monkeypatch) -> None:
+    from moto.s3.exceptions import MalformedXML  # a slow import
+    from moto.s3.responses import S3Response
+
+    def refuse(*arguments):
+        raise MalformedXML
+
+    folder = s3.new_folder()
+    monkeypatch.setattr(S3Response, "_bucket_response_delete_keys", refuse)
+    for word in "old", "new":
+        Dataset.from_items([word]).write(folder, format="text", overwrite=True, runner="inline")
+    s3.client().invalidate_cache()
+    names = [path.rpartition("/")[2] for path in s3.client().find(folder)]
+    assert names == ["_SUCCESS", "part-00000"]
 
 
 def test_missing_bucket_is_reported_and_not_created() -> None:
