@@ -1,6 +1,7 @@
-"""Warnings about commits that probably lose, duplicate or misalign a table's data by mistake."""
+"""Warnings and errors about commits that probably lose, duplicate or misalign a table's data."""
 
 import csv
+import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any
@@ -8,6 +9,7 @@ from typing import Any
 from mapreduce.data.formats import hive
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.outputs.parts import holds_output, is_main, is_part
+from mapreduce.errors import JobError
 
 SHOWN = 5
 SHRINKAGE = 10
@@ -64,17 +66,22 @@ def _has_shrunk(old: Sequence[int], new: Sequence[int]) -> bool:
 
 
 def lacking(table: str, old: Collection[str], new: Collection[str]) -> Iterator[str]:
-    """Yield a warning if the `new` columns lack some of the table's `old` columns."""
+    """Yield a warning if the `new` columns lack some `old` columns; raise if they lack all."""
     if new and (missing := [repr(name) for name in old if name not in new]):
         added = _brief([repr(name) for name in new if name not in old])
-        yield (
+        text = (
             f"the new rows lack columns of the table {table}: {_brief(missing)}"
             f"{added and f', and have {added} instead'}; rename their fields, or give them None"
         )
+        if len(missing) == len(old):
+            raise JobError(text)
+        yield text
 
 
 def misaligned(table: str, old: str, new: str, form: Any, *, may_lack: bool) -> Iterator[str]:
-    """Yield a warning if new CSV or TSV files don't match the table's delimiter or header.
+    """Yield a warning if new CSV or TSV files have their columns in another order than the table.
+
+    Raises `JobError` if they have another delimiter, or a header without any of the table's names.
 
     `old` and `new` are the first lines of an existing and a new file, and `form` is the output
     format. The column order of dict rows is not compared, because they are reordered later.
@@ -83,18 +90,19 @@ def misaligned(table: str, old: str, new: str, form: Any, *, may_lack: bool) -> 
     delimiter = form.reads_back().separator
     is_fixed = form.has_header and not form.dicts
     old_fields, new_fields = (next(csv.reader([line], delimiter=delimiter)) for line in (old, new))
-    difference = ""
-    if len(old_fields) == 1 < len(new_fields) and old_fields[0] not in new_fields:
-        difference = f"the delimiter {delimiter!r}"
-    elif is_fixed and any(a != b for a, b in zip(old_fields, new_fields)):
-        difference = f"the header {shown(new)}"
-    elif form.has_header and old_fields and set(old_fields).isdisjoint(new_fields):
-        difference = "a header of their own"
-    if difference:
+    unlike = f"and an older one begins with {shown(old)}"
+    remedy = "give the format the table's header and delimiter, with new columns last"
+    has_other_delimiter = len(old_fields) == 1 < len(new_fields) and old_fields[0] not in new_fields
+    is_unrelated = form.has_header and old_fields and set(old_fields).isdisjoint(new_fields)
+    if is_unrelated or (has_other_delimiter and re.search(r"[^\w.-]", old_fields[0])):
+        raise JobError(
+            f"the new files of the table {table} would begin with {shown(new)}, {unlike}: "
+            f"{remedy}, or name another output"
+        )
+    if is_fixed and any(a != b for a, b in zip(old_fields, new_fields)):
         yield (
-            f"the new files of the table {table} have {difference}, and an older one begins with "
-            f"{shown(old)}, so programs that read all files alike mix up the columns: give the "
-            "format the table's header and delimiter, with new columns last"
+            f"the new files of the table {table} have the header {shown(new)}, {unlike}, so "
+            f"programs that read all files alike mix up the columns: {remedy}"
         )
     elif is_fixed and not may_lack:
         yield from lacking(table, old_fields, new_fields)

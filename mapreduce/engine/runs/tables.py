@@ -4,14 +4,12 @@ New files must match the existing files that are kept, in format, partition colu
 types. The commit itself is in `mapreduce.data.outputs.updates`.
 """
 
-import contextlib
 import json
 import tempfile
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from dynamo.errors import DynamoError
 from dynamo.store import Store
 from mapreduce.data import codecs, formats
 from mapreduce.data.formats import hive
@@ -48,9 +46,7 @@ def columns_to_fit(run: Run, folder: Output, parts: Sequence[Part], *, sandboxed
         update.partition_kinds(parts, {})  # fails before any part is rewritten
         columns = _union(run.spec, _kept_schemas(run.spec, update, parts, sandboxed))
         if not sandboxed:
-            # This only produces warnings, so a damaged old file must not fail the job.
-            with contextlib.suppress(DynamoError, OSError):
-                run.driver_notes += _notes(_compare_first_lines(run.spec, update, parts))
+            run.driver_notes += _notes(_compare_first_lines(run.spec, update, parts))
     run.driver_notes += _notes(_warnings(run.spec, update, parts, columns))
     return columns
 

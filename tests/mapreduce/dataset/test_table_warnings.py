@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from mapreduce import Dataset
-from mapreduce.errors import JobError
+from mapreduce.errors import JobError, JobFailed
 
 INLINE = {"runner": "inline"}
 pytestmark = pytest.mark.slow
@@ -53,7 +53,7 @@ def test_conflicting_partition_column_types_fail_unless_declared():
     assert read(types={"hour": str}) == ["08", "20"]
 
 
-MANY = [{"hour": "07", "n": number} for number in range(3000)]
+MANY = [{"hour": "07", "n": number, "m": 0} for number in range(3000)]
 
 
 @pytest.mark.parametrize("format", ["parquet", "csv"])
@@ -61,9 +61,9 @@ MANY = [{"hour": "07", "n": number} for number in range(3000)]
     ("rows", "warning"),
     [
         (MANY[:2000], ""),
-        ([{"hour": "08", "n": 1, "more": 2}], ""),
+        ([{"hour": "08", "n": 1, "m": 0, "more": 2}], ""),
         (MANY[:1], "shrunk partitions of t: hour=07 from"),
-        ([{"hour": "08", "N": 1}], "'n', and have 'N' instead"),
+        ([{"hour": "08", "N": 1, "m": 0}], "'n', and have 'N' instead"),
     ],
 )
 def test_partition_overwrite_warns_only_on_shrinkage_or_lacking_columns(
@@ -73,6 +73,14 @@ def test_partition_overwrite_warns_only_on_shrinkage_or_lacking_columns(
         load("t", loaded, format=format, overwrite="partitions")
     said = capsys.readouterr().err
     assert warning in said if warning else not said
+
+
+@pytest.mark.parametrize("format", ["parquet", "tsv"])
+def test_append_that_shares_no_column_with_the_table_fails(format):
+    load("t", MANY[:1], format=format, append=True)
+    with pytest.raises(JobFailed, match="the table t"):
+        load("t", [{"hour": "08", "N": 1}], format=format, append=True)
+    assert Dataset.read("t").count(**INLINE) == 1
 
 
 def test_partition_filter_fails_if_its_folder_is_spelled_differently():

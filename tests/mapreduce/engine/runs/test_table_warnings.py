@@ -7,7 +7,7 @@ import pytest
 
 from mapreduce import Dataset
 from mapreduce.data.formats import hive
-from mapreduce.errors import JobError
+from mapreduce.errors import JobError, JobFailed
 
 
 @pytest.mark.parametrize(
@@ -48,25 +48,40 @@ def test_differently_spelled_partition_value_is_detected_on_write_and_read(
         ("csv:header=a,b", "csv:header=b,a", "header 'b,a', and an older one begins with 'a,b'"),
         ("tsv:compress=gzip", "tsv:header=b,a:compress=zstd", "mix up"),
         ("csv", "csv:header=a,c,b", "mix up"),
-        ("csv", "csv:delimiter=semicolon", "delimiter ';'"),
-        ("csv:header=no", "csv", "a header of their own"),
-        ("csv:delimiter=pipe", "csv:header=a,b", "'a|b'"),
-        ("csv:header=no", "csv:header=no:delimiter=tab", "'1,2'"),
-        ("csv:header=no", "csv:header=a,b", "'1,2'"),
         ("csv:header=a,b,c", "csv:header=a,b", "lack columns"),
         ("csv:header=a,b", "csv:header=a,b,c:compress=gzip", ""),
         ("csv:header=b,a", "csv", ""),
         ("tsv:header=no", "tsv:header=no", ""),
     ],
 )
-def test_append_warns_if_header_or_delimiter_conflicts_with_the_table(
-    old, new, warning, tmp_path, capsys
-):
+def test_append_warns_if_its_header_conflicts_with_the_table(old, new, warning, tmp_path, capsys):
     for format in old, new:
         rows = Dataset.from_items([{"a": 1, "b": 2} | ({"c": 3} if ",c" in format else {})])
         rows.write(tmp_path, format=format, append=True, runner="inline")
     said = capsys.readouterr().err
     assert warning in said if warning else not said
+
+
+@pytest.mark.max_cases(slow=2)
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("old", "new", "first_line"),
+    [
+        ("csv:delimiter=pipe", "csv", "a|b"),
+        ("csv", "csv:delimiter=semicolon", "a,b"),
+        ("csv:header=no", "csv", "1,2"),
+        ("csv:header=no", "csv:header=a,b", "1,2"),
+        ("csv:header=no", "csv:header=no:delimiter=tab", "1,2"),
+    ],
+)
+def test_append_with_another_delimiter_or_an_unrelated_header_fails(old, new, first_line, tmp_path):
+    rows = Dataset.from_items([{"a": 1, "b": 2}])
+    rows.write(tmp_path, format=old, append=True, runner="inline")
+    before = list(tmp_path.glob("part-*"))
+    with pytest.raises(JobFailed) as raised:
+        rows.write(tmp_path, format=new, append=True, runner="inline")
+    assert f"an older one begins with {first_line!r}" in str(raised.value)
+    assert list(tmp_path.glob("part-*")) == before
 
 
 @pytest.mark.slow
