@@ -105,12 +105,12 @@ class Committer:
         entries = yield from requests.LastEntries(subjob)
         proposal = Commit({"job": run.spec.name}, entries)
         if subjob is run.last:
+            parts = run.output_parts()
             try:
-                self._check_sightings()
+                yield from self._check_sightings(parts)
             except JobError as error:  # the fault is in the pipeline, not in this step's commit
                 self._end_run(End(JobState.FAILED, str(error)))
                 raise
-            parts = run.output_parts()
             yield from self._check_losses(parts)
             record = self._partition_record(parts)
             rewritten = b""
@@ -130,7 +130,7 @@ class Committer:
         columns = spec.partition_by.split(",")
         return {partition_types.FIELD: partition_checks.record_for(columns, parts)}
 
-    def _check_sightings(self) -> None:
+    def _check_sightings(self, parts: Sequence[Part]) -> Procedure:
         """Fail or warn if no task saw a field or an operation's result that the job expects."""
         subjobs = self._run.subjobs.values()
         sightings = merge_all(subjob.sightings() for subjob in subjobs)
@@ -141,25 +141,43 @@ class Committer:
             if conflict := kind_conflicts.conflict(sighting.kinds):
                 raise JobError(f"{sighting.name} {conflict}: {sighting.remedy}")
             if sighting.complaint:
+                is_strict = plan_version.of(self._run.spec.code.pipeline) >= 5 and not is_excused
+                if is_strict and (yield from self._would_replace(parts)):  # a limit stopped early
+                    raise JobError(sighting.complaint)
                 self._run.driver_notes.append(Note(topic="warning", text=sighting.complaint))
 
     def _check_losses(self, parts: Sequence[Part]) -> Procedure:
-        """Refuse to replace an output if errors have made the job drop most of some items."""
+        """Refuse to replace an output if the job has dropped most of some items."""
         run = self._run
         spec = run.spec
         sightings = merge_all(subjob.sightings() for subjob in run.subjobs.values())
-        if not (loss := heavy_loss(sightings.values()) or spec.earlier_loss):
-            return
-        # A stored job that runs again replaces its own output, even without `overwrite`.
-        may_replace = spec.protects_output or (run.replaces_output and spec.max_rejects is None)
-        if may_replace and (yield from requests.WouldReplace(parts)):
-            rejects = Counter(rejects_in(run.counters())) + Counter(spec.earlier_rejects)
+        loss = heavy_loss(sightings.values()) or spec.earlier_loss
+        rejects = Counter(rejects_in(run.counters())) + Counter(spec.earlier_rejects)
+        reason = loss or self._rejected_into_nothing(parts, rejects.total())
+        if reason and spec.max_rejects is None and (yield from self._would_replace(parts)):
             raise JobError(
-                f"{loss}, so {spec.output} keeps its old content. The commonest reason is "
+                f"{reason}, so {spec.output} keeps its old content. The commonest reason is "
                 f"{rejects.most_common(1)[0][0]!r}: fix its cause, or accept the loss with "
                 f"max_rejects={rejects.total()}"
             )
-        run.driver_notes.append(Note(topic=LOSS, text=loss))
+        if loss:
+            run.driver_notes.append(Note(topic=LOSS, text=loss))
+
+    def _rejected_into_nothing(self, parts: Sequence[Part], rejected: int) -> str:
+        """Describe a run that has no output and has rejected most of its input, or return ""."""
+        run = self._run
+        if not rejected or any(part.records for part in parts if not part.name.startswith("_")):
+            return ""
+        readers = (subjob for subjob in run.subjobs.values() if run.plan.files(subjob.step))
+        items = sum(subjob.counters()["map_input_records"] for subjob in readers)
+        if 2 * rejected <= items + sum(run.spec.earlier_rejects.values()):
+            return ""
+        return f"the job has rejected {rejected:,} items and has no output"
+
+    def _would_replace(self, parts: Sequence[Part]) -> Steps[bool]:
+        # A stored job that runs again replaces its own output, even without `overwrite`.
+        may_replace = self._run.spec.may_replace or self._run.replaces_output
+        return may_replace and (yield from requests.WouldReplace(parts))
 
     def _has_read_all(self, subjob: Subjob) -> bool:
         """Return False if `max_splits` may have cut the subjob's input short, as for `take`."""

@@ -113,6 +113,27 @@ def test_own_calls_of_reject_are_no_errors():
     assert write(numbers().filter(keep_last, on_error="reject"), overwrite=True) == 1
 
 
+@pytest.mark.max_cases(slow=2)
+@pytest.mark.parametrize("way", ["plain", "sorted", "persisted", "parquet"])
+def test_output_is_kept_if_own_rejects_of_most_items_leave_nothing(way):
+    def nothing(rejected):
+        rows = numbers()
+        if way == "parquet":
+            rows.write("in.parquet", overwrite=True, **HERE)
+            rows = Dataset.read("in.parquet")
+        rows = rows.sort("n") if way == "sorted" else rows
+        rows = rows.filter(lambda row: row["n"] >= rejected or mapreduce.context().reject(row, "x"))
+        return (rows.persist(**HERE) if way == "persisted" else rows).filter(lambda row: False)
+
+    with pytest.raises(JobFailed, match=r"rejected 6 items and has no output.*max_rejects=6"):
+        write(nothing(6), overwrite=True, rejects=True)
+    assert Dataset.read("out").collect(**HERE) == OLD
+    assert write(nothing(6), "new", overwrite=True) == 0
+    assert write(nothing(6), overwrite=True, max_rejects=6) == 0
+    write(numbers(), overwrite=True)
+    assert write(nothing(5), overwrite=True) == 0
+
+
 @pytest.mark.long
 def test_reuse_does_not_repeat_the_failure_of_a_bad_day(monkeypatch, tmp_path):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))

@@ -349,6 +349,14 @@ def test_job_stored_before_version_5_only_warns_of_a_field_that_no_row_has(monke
     assert capsys.readouterr().err.count("did you mean 'price'?") == 1
 
 
+def test_field_that_no_row_before_a_limit_has_does_not_replace_an_output():
+    prices = table(price=range(5000))
+    prices.limit(1).write("out.jsonl", **HERE)
+    with pytest.raises(JobFailed, match="did you mean 'price'"):
+        prices.with_columns({"net": "prise"}).limit(1).write("out.jsonl", overwrite=True, **HERE)
+    assert Dataset.read("out.jsonl").collect(**HERE) == [{"price": 0}]
+
+
 def test_sql_field_need_only_exist_in_one_input(capsys):
     old, new = table("old", id=[1]), table("new", id=[2], tip=[3])
     for first in (old, old.sort("id")):  # after a sort, the filter runs in a separate step
