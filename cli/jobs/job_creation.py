@@ -212,7 +212,7 @@ def described_again(cluster: Connections, name: str) -> Submission:
         options["reuse"] = True
     try:
         with contextlib.chdir(arguments.folder):
-            return described(
+            job = described(
                 cluster, name, source, arguments.inputs, arguments.output, options, replace=True
             )
     except FileNotFoundError:
@@ -221,6 +221,13 @@ def described_again(cluster: Connections, name: str) -> Submission:
             "machine: run the command on the machine that has this folder, or create the job "
             "with --replace"
         ) from None
+    roots = {old.path: old.local_root for old in stored.inputs} if stored else {}
+    inputs = tuple(
+        msgspec.structs.replace(new, local_root=roots.get(new.path, new.local_root))
+        for new in job.spec.inputs
+    )
+    job.spec = msgspec.structs.replace(job.spec, inputs=inputs)
+    return job
 
 
 def run_and_wait(cluster: Connections, name: str, details: bool, start: Start) -> JobRecord:

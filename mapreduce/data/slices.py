@@ -48,6 +48,8 @@ class InputSpec(msgspec.Struct, frozen=True):
     `ExecutionPlan` sets this field and the next.
     """
     predates_version_6: bool = False
+    local_root: str | None = None
+    """For an upload, the part of its files' local paths that precedes `InputFile.name`."""
 
 
 class Slice(msgspec.Struct, frozen=True, array_like=True):
@@ -117,6 +119,13 @@ class Slice(msgspec.Struct, frozen=True, array_like=True):
     """The fraction of the bytes that each of the `nodes` holds at least."""
     predates_version_6: bool = False
     """True for a job stored with a plan version below 6. The task sets this field."""
+    local_path: str = ""
+    """For an uploaded file, the path by which the program named the original."""
+
+    @property
+    def visible_path(self) -> str:
+        """The path that user code sees, which is the same on every runner."""
+        return self.local_path or self.path
 
     def shows(self, column: str) -> bool:
         """Return whether a column is visible to users, rather than internal to Delta."""

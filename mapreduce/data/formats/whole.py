@@ -43,7 +43,7 @@ class ReadWhole(TextFormat):
             content = b"".join(reader.read(part, part.start, part.stop))
         else:
             content = "".join(block.text() for block in self.blocks(part, reader))
-        yield Batch([(part.path, content)])
+        yield Batch([(part.visible_path, content)])
 
 
 class _LimitedReader(NamedTuple):

@@ -89,7 +89,10 @@ def _files_in(
     )
     for name, stored in members:
         path = member_path(part.path, name)
-        member = msgspec.structs.replace(part, path=path, start=0, stop=0, splittable=False)
+        local_path = part.local_path and member_path(part.local_path, name)
+        member = msgspec.structs.replace(
+            part, path=path, local_path=local_path, start=0, stop=0, splittable=False
+        )
         inner = archive_of(name)
         if inner == "zip":  # pass `stored` unwrapped, because it may be seekable
             yield from _files_in(inner, member, stored, depth + 1)

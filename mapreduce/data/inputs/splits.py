@@ -138,7 +138,7 @@ def plan(
 
     def divide(sizes: Sizes) -> list[Split]:
         named = [
-            (chosen.name, _make_slice(chosen, start, stop, inputs[chosen.input].format))
+            (chosen.name, _make_slice(chosen, start, stop, inputs[chosen.input]))
             for chosen in files
             for start, stop in _cut_file(
                 chosen,
@@ -334,9 +334,9 @@ def _cut_file(
     return cut(chosen.name, size_bytes, sizes)
 
 
-def _make_slice(chosen: _Found, start: int, stop: int, input_format: str) -> Slice:
+def _make_slice(chosen: _Found, start: int, stop: int, spec: InputSpec) -> Slice:
     file = chosen.file
-    is_named = input_format == formats.FILES
+    is_named = spec.format == formats.FILES
     nodes, local_share = file.nodes_between(start, stop)
     return Slice(
         file.path,
@@ -356,6 +356,7 @@ def _make_slice(chosen: _Found, start: int, stop: int, input_format: str) -> Sli
         delta_columns=file.delta_columns,
         stand_in=file.stand_in,
         name=(file.name or file_name(file.path).rpartition("/")[2]) if is_named else "",
+        local_path="" if spec.local_root is None else spec.local_root + file.name,
     )
 
 

@@ -92,10 +92,11 @@ def call_mapper(
 ) -> Iterator[Pair]:
     """Call an executable, async or plain mapper with records of a split. Returns its pairs."""
     if split.slices:
-        task.context.input = split.slices[0].path  # `setup` may use it before anything is read
+        task.context.input = split.slices[0].visible_path  # `setup` may use it before any read
     if isinstance(mapper, ExecutableTask):
         are_pairs = task.input_step is not None or split.is_scan
-        return mapper.run_mapper(records, split.slices, are_pairs=are_pairs)
+        slices = [replace(part, path=part.visible_path) for part in split.slices]
+        return mapper.run_mapper(records, slices, are_pairs=are_pairs)
     if async_mappers.is_async(mapper):
         return async_mappers.map_pairs(mapper, records, task.subjob.step_spec.concurrency)
     return calling.map_pairs(mapper, records)
@@ -142,7 +143,7 @@ def read_batches(
         mix = MixCheck(input_spec, archive=part.path)
         members = inputs.files_of(part, reader, read_format, folder)
         for file, file_reader in members_to_read(input_spec, part, members):
-            task.context.input = file.path
+            task.context.input = file.visible_path
             for batch in _with_final_errors(read_file, file, file_reader):
                 if batch.column_types:
                     task.context._engine.input_types.add(batch.column_types)

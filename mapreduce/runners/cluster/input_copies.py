@@ -58,6 +58,8 @@ class Inputs(NamedTuple):
     copies: tuple[Copy, ...]
     lists: dict[str, bytes]
     """The encoded file lists that stand for all inputs but plain whole files, by store path."""
+    local_roots: dict[str, str]
+    """The `InputSpec.local_root` of each local input."""
 
 
 class Reading(NamedTuple):
@@ -88,7 +90,13 @@ def plan_copies(
             local_inputs.check_partition_links(item)
     planned = find(store, local_paths, shown, readings)
     paths = dict(zip(local_paths, planned.paths, strict=True))
-    inputs = tuple(replace(item, path=paths.get(item.path, item.path)) for item in spec.inputs)
+    roots = planned.local_roots
+    inputs = tuple(
+        replace(item, path=paths[item.path], local_root=roots[item.path])
+        if item.path in roots
+        else item
+        for item in spec.inputs
+    )
     return replace(spec, inputs=inputs), planned
 
 
@@ -108,6 +116,7 @@ def find(
     paths: dict[str, str] = {}
     copies: dict[str, Copy] = {}
     lists: dict[str, bytes] = {}
+    roots = dict.fromkeys(groups, "")
     equals: Counter[str] = Counter()
     for text, (folder, members, listed, partitions) in groups.items():
         kept_folders = "/".join(filter(None, [*partitions, folder]))
@@ -119,6 +128,7 @@ def find(
                 copies[real] = replace(unnamed[real], path=path)
             copy = copies[real]
             own = listed[name]
+            roots[text] = own.path.removesuffix(own.name)
             entry = uploads.ListedFile(
                 copy.path,
                 copy.missing,
@@ -135,7 +145,7 @@ def find(
             paths[text] = f"{uploads.LISTS}/{uploads.digest(listing)}/{folder or ''}".rstrip("/")
             lists[paths[text]] = listing
     stored = tuple(copy for copy in copies.values() if uploads.is_stored(copy.missing))
-    return Inputs(tuple(paths.get(text, text) for text in given), stored, lists)
+    return Inputs(tuple(paths.get(text, text) for text in given), stored, lists, roots)
 
 
 def _unnamed_copies(

@@ -2,6 +2,7 @@
 
 import datetime
 import random
+import shutil
 import zipfile
 from collections import Counter
 from pathlib import Path
@@ -13,7 +14,7 @@ from click.testing import CliRunner
 from dynamo import files
 from dynamo.cli.mapreduce import main
 from dynamo.errors import DynamoError
-from mapreduce import Cluster, Dataset
+from mapreduce import Cluster, Dataset, context
 from mapreduce.dataset.running import taking
 from mapreduce.errors import InputMissing
 from mapreduce.runners.cluster import transfers
@@ -66,6 +67,15 @@ def test_overlapping_local_inputs_give_the_same_items_on_a_cluster_as_inline(on_
     overlapping = Dataset.read("books/b.txt", "books/old/b.txt", "books", "books/a*")
     lines = overlapping.union(Dataset.read("books/a.txt").map(str.upper))
     assert lines.collect(**on_cluster) == lines.collect(runner="inline")
+
+
+def test_tasks_see_the_local_names_of_uploaded_files(on_cluster):
+    shutil.make_archive("all", "zip", "books")
+    named = "./books/old/", "books/a.txt", "*/b.t?t", "*.zip"
+    files = Dataset.read(*named, format="whole").map(lambda pair: (pair[0], context().input))
+    seen = files.collect(**on_cluster)
+    assert seen == files.collect(runner="inline")
+    assert {("books/a.txt",) * 2, ("all.zip/a.txt",) * 2} < set(seen)
 
 
 def test_small_local_join_input_is_broadcast_and_the_result_can_be_persisted(on_cluster, capsys):
