@@ -25,11 +25,7 @@ def for_attribute(name: str, members: Sequence[str], group_fields: GroupFields) 
         return for_groups(f"{cause}{_nearest(name, members)}", group_fields, name)
     if example:
         return _advice(f"a Dataset {cause}", example)
-    return _advice(
-        f"a Dataset {cause}{_nearest(name, members)}",
-        _field_examples(name),
-        "for a field, or for a method of pandas, write",
-    )
+    return f"a Dataset {cause}{_nearest(name, members)}"
 
 
 def for_class_attribute(name: str, members: Sequence[str]) -> str:

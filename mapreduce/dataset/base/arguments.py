@@ -33,10 +33,7 @@ def checked_needs(needs: dict[str, Any], *also: str) -> dict[str, Any]:
         )
     if unknown := sorted(needs.keys() - {"cpus", "memory", "gpus", *also}):
         meant = suggestion(unknown[0], set(_OF_OPERATION) - {unknown[0]})
-        raise JobError(
-            f"this operation has no argument `{unknown[0]}`{meant}: to pass an argument to your "
-            "function, bind it with functools.partial"
-        )
+        raise JobError(f"this operation has no argument `{unknown[0]}`{meant}")
     return {name: value for name, value in needs.items() if value}
 
 
