@@ -1,6 +1,7 @@
 """Says where in user code an error arose: the method, the input and the record."""
 
 import contextlib
+import re
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -68,11 +69,14 @@ def with_error_context(
 def _remedy(error: Exception, context: Context) -> str:
     from mapreduce.engine.usercode import package_data, surroundings  # only errors need them
 
-    if isinstance(error, FileNotFoundError) and str(error.filename) in context.file_names:
-        return (
-            f"{str(error.filename)!r} is a side file, which is not in the task's folder: "
-            "mapreduce.context().file(name) is its path"
-        )
+    # Libraries such as pyarrow leave `filename` unset, and name the file only in the message.
+    is_missing = isinstance(error, FileNotFoundError)
+    for name in context.file_names if is_missing else ():
+        if re.search(rf"(^|['\"]|: ){re.escape(name)}(['\"]|$)", str(error)):
+            return (
+                f"{name!r} is a side file, which is not in the task's folder: "
+                "mapreduce.context().file(name) is its path"
+            )
     return (
         once.remedy(error)
         or package_data.remedy(error)

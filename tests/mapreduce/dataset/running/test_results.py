@@ -5,6 +5,7 @@ import subprocess
 import sys
 
 import pandas
+import pyarrow.parquet
 import pytest
 
 from mapreduce import Dataset
@@ -69,10 +70,13 @@ def test_action_prints_profile_only_when_requested(capsys):
     assert "slow" in capsys.readouterr().err
 
 
-def test_error_for_opening_side_file_by_bare_name_adds_a_hint(tmp_path):
+@pytest.mark.parametrize("read", [open, pyarrow.parquet.read_table, pyarrow.parquet.ParquetFile])
+def test_error_for_opening_side_file_by_bare_name_adds_a_hint(read, tmp_path):
     (tmp_path / "rate.txt").write_text("30")
     with pytest.raises(FileNotFoundError) as failure:
-        Dataset.from_items(["rate.txt"]).map(open).collect(files=[tmp_path / "rate.txt"], **INLINE)
+        Dataset.from_items(["rate.txt"]).map(lambda name: read(name)).collect(
+            files=[tmp_path / "rate.txt"], **INLINE
+        )
     assert "'rate.txt' is a side file" in failure.value.__notes__[-1]
 
 
