@@ -38,7 +38,7 @@ def differing(parts: Iterable[Part]) -> dict[str, list[Part]]:
 
 def _needs_unifying(schemas: set[str]) -> bool:
     # Parquet can't store a struct without fields, which comes from empty dicts. Unifying
-    # either finds the fields in other parts or reports the error.
+    # either finds the fields in other parts or makes the dicts null.
     return len(schemas) > 1 or any("struct<>" in schema for schema in schemas)
 
 

@@ -21,6 +21,7 @@ from mapreduce.data.formats.arrow.column_types import (
 
 UNFIT = (pyarrow.ArrowException, TypeError, ValueError, OverflowError, RecursionError)
 """The exceptions that can be raised when values don't fit an Arrow type."""
+_EMPTY_DICTS = pyarrow.struct({PLACEHOLDER: pyarrow.null()})
 
 
 def cast(column: Any, kind: Any) -> Any:
@@ -31,7 +32,8 @@ def cast(column: Any, kind: Any) -> Any:
     """
     if column.type == kind:
         return column
-    if column.null_count == len(column):
+    has_only_empty_dicts = types.is_null(kind) and column.type == _EMPTY_DICTS
+    if has_only_empty_dicts or column.null_count == len(column):
         return pyarrow.nulls(len(column), kind)
     if types.is_dictionary(column.type):
         return cast(column.dictionary_decode(), kind)

@@ -221,12 +221,11 @@ def detected(kind: Any) -> Any:
     return _DETECTED.get(family(kind), kind)
 
 
-def storable(kind: Any) -> Any:
-    """Add a `PLACEHOLDER` field to each empty struct in a type, so Parquet can store it."""
+def storable(kind: Any, filled: str = f"struct<{PLACEHOLDER}:null>") -> Any:
+    """Replace each empty struct in a type by the type `filled`, so Parquet can store it."""
     name = type_name(kind)
     if NO_FIELDS not in name:
         return kind
-    filled = f"struct<{PLACEHOLDER}:null>"
     return parse_type(re.sub(f"({QUOTED})|{NO_FIELDS}", lambda match: match[1] or filled, name))
 
 

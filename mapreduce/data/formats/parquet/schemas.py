@@ -71,13 +71,9 @@ def common(descriptions: Mapping[str, str], table: str = "") -> Schema:
             raise JobError(
                 f"{file} and the parts before it have no common type for {error}; {REMEDY}"
             ) from None
-    schema = _extend_schema(_columns(table), schema)
-    for name, kind in schema.items():
-        if storable(kind) != kind:
-            raise JobError(
-                f"Parquet can't store the column {name!r}, whose dicts are all empty: make them "
-                f"None, {REMEDY}"
-            )
+    # Parquet can't store a struct without fields, so dicts that are all empty become nulls.
+    extended = _extend_schema(_columns(table), schema)
+    schema = {name: storable(kind, "null") for name, kind in extended.items()}
     return with_guesses(schema, guesses)
 
 

@@ -434,11 +434,10 @@ def test_empty_dicts_receive_struct_fields_of_other_output_files(wrap, tmp_path)
     assert found == [{"notes": wrap({"url": None})}, rows[1]]
 
 
-@pytest.mark.parametrize("count", [1, 2])
-def test_column_of_only_empty_dicts_fails_with_its_name(count, tmp_path):
-    with pytest.raises(JobFailed, match="'notes', whose dicts are all empty"):
-        through_a_file(Dataset.from_items([{"notes": {}}] * count, per_task=1), tmp_path)
-    assert not list(tmp_path.rglob("part-*"))
+@pytest.mark.parametrize("wrap", [lambda one: one, lambda one: [one], lambda one: {"in": one}])
+def test_dicts_that_are_all_empty_become_null(wrap, tmp_path):
+    rows = Dataset.from_items([{"notes": wrap({})}] * 2, per_task=1)
+    assert through_a_file(rows, tmp_path).collect(**INLINE) == [{"notes": wrap(None)}] * 2
 
 
 def test_from_items_refuses_a_data_frame_but_not_a_series():
