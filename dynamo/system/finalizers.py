@@ -1,6 +1,7 @@
 """Runs blocking cleanup code from a finalizer without risking a deadlock."""
 
 import gc
+import sys
 import threading
 from collections.abc import Callable
 from functools import partial
@@ -32,7 +33,9 @@ def finalize(dropped: object, function: Callable[..., object], *args: object) ->
     """
     # Only the cycle collector marks an object as finalized before it calls `__del__`.
     is_collected = gc.is_finalized(dropped) or _is_collecting()
-    if is_collected and threading.main_thread().is_alive():
+    if sys.is_finalizing():  # no other thread or event loop runs any more
+        function(*args)
+    elif is_collected and threading.main_thread().is_alive():
         _start_thread(function, *args)
     elif is_collected or any(check() for check in event_loop_checks):
         in_a_thread(function, *args)

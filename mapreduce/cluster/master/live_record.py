@@ -48,7 +48,7 @@ def summed(run: Run) -> dict[str, Any]:
         "drawn": tuple(summary.drawn),
         "output_bytes": sum(part.size_bytes for part in parts),
         "main_output_bytes": sum(part.size_bytes for part in parts if is_main(part.name)),
-        "output_records": sum(part.records for part in parts),
+        "output_records": sum(part.records for part in parts if not part.name.startswith("_")),
         "output_parts": tuple(names) if len(names) <= PARTS_LIMIT else (),
     }
 

@@ -3,6 +3,7 @@
 import contextlib
 import hashlib
 import importlib.util
+import math
 import os
 import re
 import shlex
@@ -147,7 +148,7 @@ def in_own_processes(rdd: "RDD[T]", spec: JobSpec) -> "RDD[T]":
     job's variables and libraries from other jobs.
     """
     spark = rdd.context
-    threads = int(spark.getConf().get("spark.task.cpus") or 1)
+    threads = _whole_cpus(spark.getConf().get("spark.task.cpus"))
     libraries = hashlib.sha256(spec.requirements.encode()).hexdigest()
     with _environment_lock:
         before = dict(spark.environment)
@@ -257,6 +258,11 @@ def _cpus(spec: JobSpec) -> int:
     return max(1, *(step.cpus for step in spec.steps))
 
 
+def _whole_cpus(setting: str | None) -> int:
+    """Return the value of spark.task.cpus, rounded up because Spark 4.3 allows fractions."""
+    return math.ceil(float(setting or 1))
+
+
 def is_on_one_machine(spark: "SparkContext") -> bool:
     return bool(_LOCAL.fullmatch(spark.master))
 
@@ -319,7 +325,7 @@ def check_agrees(spec: JobSpec, conf: "SparkConf") -> None:
                 "the job has an async mapper, and spark.speculation is true, which would repeat "
                 "some of its calls: turn it off, or allow that with backups=True"
             )
-    if (cpus := int(conf.get("spark.task.cpus") or 1)) < _cpus(spec):
+    if (cpus := _whole_cpus(conf.get("spark.task.cpus"))) < _cpus(spec):
         raise JobError(
             f"a step asks for cpus={_cpus(spec)}, but spark.task.cpus is {cpus}: raise that, or "
             "leave cpus out"

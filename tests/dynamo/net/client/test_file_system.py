@@ -346,6 +346,8 @@ def save():
 
 unclosed = fs.open("/ending/unclosed", "w")
 unclosed.write("half")
+log = fs.open("/ending/log", "a")
+print("half", file=log, flush=True)
 with fsspec.open("dynamo:///ending/block", "w") as file:
     file.write("whole")
     sys.exit(0)
@@ -358,3 +360,4 @@ def test_files_that_are_closed_while_a_program_ends_are_written(default):
     sizes = fsspec.filesystem("dynamo").du("/ending", total=False)
     assert sizes == {"/ending/block": 5, "/ending/handler": 9 << 20}
     assert "/ending/unclosed was not written" in ended.stderr
+    assert "/ending/log was not written" in ended.stderr and "Traceback" not in ended.stderr

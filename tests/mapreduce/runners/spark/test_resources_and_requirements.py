@@ -32,6 +32,11 @@ def test_gpu_and_memory_requests_are_refused_before_spark_starts(request_, tmp_p
     assert not (tmp_path / "out").exists()
 
 
+def test_spark_may_give_each_task_half_a_cpu():
+    spec = JobSpec(name="wc", inputs=(), output="out")
+    context.check_agrees(spec, {"spark.master": "yarn", "spark.task.cpus": "0.5"})
+
+
 def test_request_for_more_cpus_than_spark_provides_is_refused():
     spec = JobSpec(name="wc", inputs=(), output="out", steps=(StepSpec(cpus=4),))
     with pytest.raises(JobError, match=r"cpus=4, but spark\.task\.cpus is 1"):
