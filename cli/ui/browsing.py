@@ -69,7 +69,7 @@ def page(store: Store, prefix: str, after: str = "") -> Page:
     entries = []
     for name in shown:
         entry = described.get(name, {})
-        short = name.removeprefix(prefix[: prefix.rfind("/") + 1])
+        short = name.removeprefix(prefix[: prefix.rfind("/") + 1]) or name
         entries.append(
             FolderItem(name, short, *map(entry.get, ("size_bytes", "modified_at", "writer")))
         )
@@ -119,18 +119,18 @@ def own_keys(store: Store, after: str = "") -> Iterator[str]:
             yield key
 
 
-def contents(store: Store, key: str) -> tuple[int, Iterable[bytes]]:
-    """Return the size and the data blocks of a file or plain value, using the newest sibling.
+def contents(store: Store, key: str, sibling: int = 0) -> tuple[int, Iterable[bytes]]:
+    """Return the size and the data blocks of a file or plain value. Sibling 0 is the newest.
 
-    Raises `FileMissing` if the key has no value.
+    Raises `FileMissing` if the key has no such value.
     """
     reading = store.get(key)
-    if reading.value is None:
+    if not 0 <= sibling < len(reading.values):
         raise FileMissing(key)
     try:
-        manifest = files.manifests_in(key, reading)[0]
+        manifest = files.manifests_in(key, reading)[sibling]
     except CorruptData:  # the value is not a manifest, so the key is not a file
-        return len(reading.value), [reading.value]
+        return len(reading.values[sibling]), [reading.values[sibling]]
     return manifest.size_bytes, files.read_range(store, manifest, 0, manifest.size_bytes)
 
 

@@ -43,6 +43,9 @@ FIRST_WAIT_S = 0.1
 """How long a page waits for an answer if there is none, or only one older than `OLD_S`."""
 NEXT_WAIT_S = 0.01
 """How long a page waits for a refresh when a recent answer is already cached."""
+DATA_WAIT_S = 1.0
+"""Replaces `FIRST_WAIT_S` for stored data, which is read again whenever a user loads a page."""
+_DATA = ("page", "item", "result")
 OLD_S = 60.0
 OVERDUE_S = 5.0
 """A page says that its data are old if their refresh has been due for longer than this."""
@@ -118,14 +121,14 @@ class Question(Generic[Value]):
         self._outdated_at = 0.0
         """An answer that was asked for before this time is outdated."""
 
-    def answer(self) -> Answer[Value]:
+    def answer(self, first_wait_s: float = FIRST_WAIT_S) -> Answer[Value]:
         """Return the cached answer, after starting a refresh if due and waiting briefly for it."""
         with self._changed:
             if not self._asking and time.monotonic() >= self._next_at:
                 self._asking = True
                 threading.Thread(target=self._answer, daemon=True).start()
             is_recent = self._has_recent and not self._is_overdue
-            wait_s = NEXT_WAIT_S if is_recent or self._latest.error else FIRST_WAIT_S
+            wait_s = NEXT_WAIT_S if is_recent or self._latest.error else first_wait_s
             self._changed.wait_for(lambda: not self._asking, wait_s)
             age_s = time.monotonic() - self._value_at
             return self._latest._replace(age_s=age_s, is_overdue=self._is_overdue)
@@ -206,7 +209,7 @@ class Questions:
             self._questions.move_to_end(name)
             if len(self._questions) > MAX_CACHED:
                 self._questions.popitem(last=False)
-        return question.answer()
+        return question.answer(DATA_WAIT_S if _is_data(name) else FIRST_WAIT_S)
 
     # Jobs ----------------------------------------------------------------------------------------
 
@@ -297,6 +300,12 @@ class Questions:
 
     # Data ----------------------------------------------------------------------------------------
 
+    def forget_data(self) -> None:
+        """Drop the cached listings, values and results."""
+        with self._lock:
+            for name in list(filter(_is_data, self._questions)):
+                del self._questions[name]
+
     def page(self, prefix: str, after: str) -> Answer[browsing.Page]:
         ask = partial(browsing.page, self.store, prefix, after)
         return self._answer(("page", prefix, after), ask, SELDOM_S)
@@ -360,6 +369,10 @@ class Questions:
     def ring(self) -> Answer[dict[str, Any]]:
         """Return the ring and any membership change, as `dynamo ring --json` prints them."""
         return self._answer("ring", partial(ring_commands.look, self.config), self._nodes_seldom_s)
+
+
+def _is_data(name: Hashable) -> bool:
+    return isinstance(name, tuple) and name[0] in _DATA
 
 
 def search_jobs(master: Connection, text: str, state: str) -> JobList:

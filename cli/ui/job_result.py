@@ -31,7 +31,7 @@ def output_prefix(record: JobRecord) -> str:
     """Return the prefix of a job's output files or keys, or "" if they are not in the store."""
     if record.output.startswith(KEYS):
         return record.output.removeprefix(KEYS)
-    if record.has_inline_output or is_url(record.output):
+    if record.has_inline_output or record.is_attached or is_url(record.output):
         return ""
     return f"{record.output.rstrip('/')}/"
 
@@ -40,7 +40,7 @@ def read(store: Store, record: JobRecord) -> Result:
     """Return the result of a job that has succeeded."""
     if record.output.startswith(KEYS):
         return Result(note="The result is a set of keys, which may have been changed since.")
-    if record.has_inline_output:
+    if record.has_inline_output or record.is_attached:
         return Result(note="The result was returned to the program that ran the job.")
     if is_url(record.output):
         command = f"`mapreduce output {record.name}`"

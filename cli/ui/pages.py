@@ -93,6 +93,10 @@ class Pages:
         back = request.url.path.rpartition("/")[0]
         return self._page(request, "message.html", status, title=title, text=text, back=back)
 
+    def _forget_data_on_load(self, request: Request) -> None:
+        if "text/html" in request.headers.get("accept", ""):  # `live.js` does not send this type
+            self._ask.forget_data()
+
     # Jobs ----------------------------------------------------------------------------------------
 
     def jobs(self, request: Request) -> Response:
@@ -120,6 +124,7 @@ class Pages:
         """Render a job's page: its steps, attempts, profile, errors, counters and logs."""
         name = request.path_params["name"]
         task = request.query_params.get("task", "").strip().lower()
+        self._forget_data_on_load(request)
         answer = self._ask.job(name)
         record = answer.value
         if record is None:
@@ -248,6 +253,7 @@ class Pages:
     def data(self, request: Request) -> Response:
         prefix = request.query_params.get("at", "/")
         cursors = request.query_params.getlist("after") or [""]
+        self._forget_data_on_load(request)
         answer = self._ask.page(prefix, cursors[-1])
         next_after = answer.value.next_after if answer.value else ""
         return self._page(
@@ -263,6 +269,7 @@ class Pages:
 
     def item(self, request: Request) -> Response:
         key = request.query_params.get("key", "")
+        self._forget_data_on_load(request)
         answer = self._ask.item(key)
         return self._page(
             request,
@@ -276,8 +283,9 @@ class Pages:
     def download(self, request: Request) -> Response:
         key = request.query_params.get("key", "")
         try:
-            size_bytes, blocks = browsing.contents(self._ask.store, key)
-        except DynamoError as error:
+            sibling = int(request.query_params.get("sibling", 0))
+            size_bytes, blocks = browsing.contents(self._ask.store, key, sibling)
+        except (DynamoError, ValueError) as error:
             return self._message(request, "This can't be downloaded", str(error), 404)
         name = quote(key.rpartition("/")[2] or "value", safe="")
         headers = {

@@ -40,7 +40,7 @@ class Preview(NamedTuple):
     """A preview as a table or as text. `note` says what is omitted, or why nothing is shown."""
 
     columns: Sequence[str] = ()
-    rows: Sequence[Sequence[str]] = ()
+    rows: Sequence[Sequence[str | None]] = ()
     text: str = ""
     note: str = ""
 
@@ -191,7 +191,7 @@ def _parquet(name: str, content: bytes) -> Preview:
     if not content or _unpacked_bytes(content) > ROW_GROUP_BYTES:
         return Preview(note="This Parquet file is too large for a preview.")
     columns: list[str] = []
-    rows: list[list[str]] = []
+    rows: list[list[str | None]] = []
     characters = 0
     rows_note = ""
     try:
@@ -201,20 +201,21 @@ def _parquet(name: str, content: bytes) -> Preview:
                 rows_note = _first_rows(len(rows))
                 break
             columns = list(row)
-            rows.append([str(value) for value in row.values()])
-            characters += sum(map(len, rows[-1]))
+            rows.append([None if value is None else str(value) for value in row.values()])
+            characters += sum(len(cell or "") for cell in rows[-1])
     except DynamoError as error:
         return Preview(note=str(error))
     if not rows:
         return Preview(note="It has no rows.")
-    is_cut = any(len(cell) > TEXT_BYTES for row in rows for cell in row)
-    rows = [[_cut(cell) for cell in row] for row in rows]
+    texts = [cell for row in rows for cell in row if cell]
+    is_cut = any(len(text) > TEXT_BYTES for text in texts)
     note = _joined(
         rows_note,
         f"A value is shortened, because {_LIMIT}." if is_cut else "",
-        _control_note("".join(map("".join, rows))),
+        _control_note("".join(map(_cut, texts))),
     )
-    return Preview(columns, [list(map(_escaped, row)) for row in rows], note=note)
+    shown = [[cell and _escaped(_cut(cell)) for cell in row] for row in rows]
+    return Preview(columns, shown, note=note)
 
 
 def _unpacked_bytes(content: bytes) -> int:

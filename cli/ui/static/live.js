@@ -68,4 +68,8 @@ function runLater() {
 }
 
 runLater();
+// The second request of a double click would be refused.
+document.addEventListener("submit", (event) => {
+  if (event.target.method === "post") event.submitter.disabled = true;
+});
 document.addEventListener("visibilitychange", () => document.hidden || refresh().catch(() => {}));

@@ -6,9 +6,10 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
+import pyarrow.parquet
 import pytest
 from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_playwright
 
@@ -21,6 +22,7 @@ from mapreduce import Cluster, Dataset
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
+from mapreduce.errors import JobError
 from tests.support.running import running
 from tests.support.waiting import DEADLINE_S
 
@@ -216,6 +218,51 @@ def test_names_and_long_values_are_shown_as_they_are(cluster: Cluster, page: Pag
         assert cells.all_inner_texts() == values
         for element in [*cells.all(), page.locator(".preview")]:
             assert element.evaluate("element => element.scrollWidth <= element.clientWidth")
+
+
+def test_reload_shows_a_new_value_and_each_sibling_has_a_download(
+    cluster: Cluster, page: Page
+) -> None:
+    cluster.store.put("dir/", b"old")
+    page.goto("/data?at=dir/")
+    page.get_by_role("link", name="dir/", exact=True).click()
+    expect(page.locator("main pre")).to_have_text("old")
+    for value in b"\0one", b"\0two":
+        cluster.store.put("dir/", value, context={})
+    page.reload()
+    # A slow store may not have answered yet, but the page never shows the old value alone.
+    assert "old" not in page.locator("main").inner_text() or "3 siblings" in page.content()
+    links = page.get_by_role("link", name="Download this sibling")
+    expect(links).to_have_count(3)
+    replies = (page.request.get(link.get_attribute("href")) for link in links.all())
+    assert {reply.body() for reply in replies} == {b"old", b"\0one", b"\0two"}
+
+
+def test_long_line_is_wrapped_and_a_null_differs_from_a_string(
+    cluster: Cluster, page: Page
+) -> None:
+    files.write(cluster.store, "/long.txt", io.BytesIO(b"a" * 3000))
+    page.goto("/data/item?key=/long.txt")
+    assert page.locator("main pre").evaluate("pre => pre.scrollWidth <= pre.clientWidth")
+    content = io.BytesIO()
+    pyarrow.parquet.write_table(pyarrow.table({"a": [None, "None"]}), content)
+    files.write(cluster.store, "/nulls.parquet", io.BytesIO(content.getvalue()))
+    page.goto("/data/item?key=/nulls.parquet")
+    expect(page.locator(".preview td")).to_have_text(["null", "None"])
+    expect(page.locator(".preview td i")).to_have_count(1)
+
+
+@pytest.mark.long
+def test_double_click_starts_a_job_once(
+    config: ClusterConfig, cluster: Cluster, page: Page
+) -> None:
+    create_job(config, "twice")
+    page.goto("/jobs/twice")
+    page.get_by_role("button", name="Start…").click()
+    page.get_by_role("dialog").get_by_role("button", name="Start", exact=True).dblclick(delay=20)
+    expect(page.locator("main .state").first).to_have_text(re.compile("running|succeeded"))
+    with suppress(JobError):  # the job has ended if another test has created `may-end`
+        cluster.job("twice").kill()
 
 
 @pytest.mark.long

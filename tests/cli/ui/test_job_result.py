@@ -130,6 +130,7 @@ def test_compressed_file_without_records_is_passed_over(store):
         ({"output": "keys:count:"}, "count:", "a set of keys"),
         ({"output": "file:///out"}, "", "`mapreduce output wc` prints"),
         ({"has_inline_output": True}, "", "returned to the program"),
+        ({"is_attached": True}, "", "returned to the program"),
         ({"output": "/out/empty/"}, "/out/empty/", "is empty"),
     ],
 )
