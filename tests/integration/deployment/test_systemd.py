@@ -33,6 +33,11 @@ metrics = 127.0.0.1:7402
 address = 127.0.0.1:7403
 host = {ADDRESS}
 """
+THREE_NODES_INI = """
+[cluster]
+trusted_network = yes
+partitions = 4
+""" + "".join(f"[node n{number}]\naddress = 127.0.0.1:741{number}\n" for number in (1, 2, 3))
 UNITS = "dynamo-node@n1 dynamo-master@m1 dynamo-worker@w1 dynamo-s3@g1"
 BOOK = "to be or not to be\n"
 COUNTS = "be\t2\nnot\t1\nor\t1\nto\t2"
@@ -78,6 +83,7 @@ def write_files(root: Path) -> None:
     keys_init = "/opt/dynamo/bin/mapreduce keys init --config /etc/dynamo/cluster.ini"
     # On the page, an ordinary user creates the key.
     virtual_machine.run_in_chroot(root, f"{keys_init} && chown -R 1000:1000 /etc/dynamo")
+    (root / "root/three.ini").write_text(THREE_NODES_INI)
     (root / "root/book.txt").write_text(BOOK)
     (root / "root/waiting.py").write_text(WAITING_JOB)
     (root / "root/greedy.py").write_text(GREEDY_JOB)
@@ -194,3 +200,23 @@ def test_services_keep_data_and_jobs_through_a_reboot_and_a_power_failure(machin
     machine.run("journalctl --boot --unit dynamo-node@n1 | grep 'dropped damaged records'")
     machine.run("mapreduce status waiting --wait")
     assert machine.run("mapreduce output waiting") == "account\tmapreduce"
+
+
+def start_three_nodes(machine: VirtualMachine) -> None:
+    machine.wait_for_shell()
+    machine.run("export PATH=/opt/dynamo/bin:$PATH DYNAMO_CONFIG=/root/three.ini")
+    machine.run("for name in n1 n2 n3; do dynamo serve $name > $name.txt 2>&1 & done")
+
+
+@pytest.mark.long
+def test_store_serves_after_a_power_failure_has_torn_the_logs_of_all_nodes(machine) -> None:
+    start_three_nodes(machine)
+    wait_for(machine, "dynamo put shape round --w 3")
+    machine.run("kill -STOP $(jobs -p)")
+    tear = 'echo "the start of a write" >> $log && truncate --size +4096 $log && sync $log'
+    machine.run(f"for log in $(find /root/var -name '0*.log'); do {tear}; done")
+    machine.cut_power()
+    machine.power_on()
+    start_three_nodes(machine)
+    wait_for(machine, "dynamo get shape --r 3 | grep round")
+    assert machine.run("grep -l 'dropped damaged records' n?.txt") == "n1.txt\nn2.txt\nn3.txt"
