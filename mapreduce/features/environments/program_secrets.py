@@ -39,8 +39,9 @@ def of_environment() -> Iterator[tuple[str, str]]:
     """
     for name, text in os.environ.copy().items():
         value = text.strip()
-        in_url = _PASSWORD.search(value) if passwords.is_in(value) else None
-        is_secret = in_url or (len(value) >= MIN_LENGTH and _SECRET_NAME.search(name))
+        is_secret_url = passwords.is_in(value)
+        in_url = _PASSWORD.search(value) if is_secret_url else None
+        is_secret = is_secret_url or (len(value) >= MIN_LENGTH and _SECRET_NAME.search(name))
         if is_secret and not re.search("[\ud800-\udfff]", name + value):  # A spec must be UTF-8.
             yield f"{name}:value", value
             for number, form in enumerate(_forms_of(in_url[1]) if in_url else ()):

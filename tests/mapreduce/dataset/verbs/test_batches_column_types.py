@@ -16,7 +16,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from mapreduce import Dataset, Job, Mapper, Reducer
-from mapreduce.errors import JobError, JobFailed
+from mapreduce.errors import JobError
 
 pytestmark = pytest.mark.slow
 
