@@ -9,9 +9,9 @@ store it, so any N - W + 1 other owners include it (`Settings.sources`). The rep
 many copies, not counting bootstrapping owners and corrupt copies. If too few remain, it waits
 for replies from all other owners, which together hold everything that has survived.
 
-If no owner has a copy, the corrupt copy is dropped only if an owner *vouches* for the partition
-(`dynamo.protocol.replica.bootstrap`). An owner that is only `BEHIND` must suffice, because its
-bootstrap waits for this repair.
+If no owner has a copy, the corrupt copy is dropped only if one of them is complete, or if
+N - W + 1 of them are `BEHIND` (`dynamo.protocol.replica.bootstrap`). These can't become complete
+first, because their bootstraps wait for this repair.
 """
 
 import math
@@ -210,7 +210,7 @@ class CorruptionRepair(Requester):
     def _finish(self, repair: "_Repair", now: float) -> None:
         """Replace the corrupt copy with the merged replies, or retry later if none had a copy."""
         del self._in_progress[repair.id]
-        if not repair.has_copy:
+        if not repair.can_replace:
             self._try_later(repair.key, NO_OTHER_COPY, now)
             return
         self._replica.replace_corrupt(repair.key, *repair.answer())
@@ -242,12 +242,12 @@ class _Repair(ReplicaReads):
         self.id = id
         self.key = key
         self.moved_at = self.wake_at = now
-        self._has_behind_answer = False
+        self._behind: set[str] = set()
 
     def on_reply(self, envelope: Envelope) -> None:
         super().on_reply(envelope)
-        if isinstance(envelope.message, FetchCopiesReply):
-            self._has_behind_answer |= envelope.message.is_behind
+        if isinstance(envelope.message, FetchCopiesReply) and envelope.message.is_behind:
+            self._behind.add(envelope.sender)
 
     @property
     def awaited(self) -> list[str]:
@@ -259,10 +259,13 @@ class _Repair(ReplicaReads):
         return self.can_succeed(up=())
 
     @property
-    def has_copy(self) -> bool:
-        """Whether an owner has sent a copy, or a vouching owner has said that there is none."""
-        is_vouched = self._has_behind_answer or not self.incomplete.issuperset(self.answered)
-        return is_vouched or any(copy.context for copy in self.answer())
+    def can_replace(self) -> bool:
+        """Whether an owner has sent a copy, or the owners vouch that there is none."""
+        return (
+            any(copy.context for copy in self.answer())
+            or not self.incomplete.issuperset(self.answered)
+            or len(self._behind) >= max(1, self.needed)
+        )
 
     def can_succeed(self, up: Collection[str]) -> bool:
         """Return whether there will be enough replies once the owners in `up` have replied."""

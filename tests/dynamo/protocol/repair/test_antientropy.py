@@ -557,11 +557,11 @@ def test_bootstrapping_node_refuses_reads_instead_of_reporting_missing_keys() ->
     [refused] = bench.hears(FetchCopies(1, ("colour",)), sender="n2")
     assert refused.message == ErrorReply(1, ErrorReason.BOOTSTRAPPING, why)
     [told] = bench.hears(FetchCopies(2, ("colour",), even_if_incomplete=True), sender="n2")
-    assert told.message == FetchCopiesReply(2, (Siblings({}, ()),))
+    assert told.message == FetchCopiesReply(2, (Siblings({}, ()),), is_behind=True)
     [refused] = bench.hears(FetchCopies(5, ("colour",)), sender="n2")
     assert refused.message == ErrorReply(5, ErrorReason.BOOTSTRAPPING, why)
     [told] = bench.hears(FetchCopies(6, ("colour",), even_if_incomplete=True), sender="n2")
-    assert told.message == FetchCopiesReply(6, (Siblings({}, ()),))
+    assert told.message == FetchCopiesReply(6, (Siblings({}, ()),), is_behind=True)
     stored, *_ = bench.hears(store_copies(3, (("colour", version("v")),)), sender="n2")
     assert stored.message.id == 3
     assert bench.copy("colour") == version("v")

@@ -317,6 +317,18 @@ def test_empty_owners_do_not_vouch_that_a_corrupt_copy_was_never_acknowledged():
 
 
 @pytest.mark.slow
+def test_one_torn_owner_that_missed_a_write_does_not_vouch_for_an_empty_one():
+    cluster = Cluster()
+    assert not cluster.copies("n3")
+    [place] = cluster.copies("n1")
+    cluster["n1"].disk.flip_bit(place, 3)
+    restart_with_torn_logs(cluster, "n3")
+    cluster.unmount("n2")
+    cluster.run(8.0)
+    assert cluster["n1"].node.corruption.status()["waits_for"] == {cluster.key: "no other copy"}
+
+
+@pytest.mark.slow
 def test_torn_and_full_owners_serve_unless_they_lack_a_value():
     cluster = Cluster()
     for bench in cluster.benches.values():
