@@ -114,6 +114,8 @@ def _encoded(value: Any, scratch: str, version: int) -> bytes:
     elif _is_numpy(value):
         tag = "ndarray" if tag == "ndarray" else "numpy"
         body = _encoded((value.dtype.descr, value.shape, value.tobytes()), "", version)
+    elif kind.__module__.startswith("pandas") and isinstance(value, datetime.datetime):
+        raise _Refused("a pandas.Timestamp: pass its str(), or read Parquet with times=text")
     else:
         raise _Refused(
             f"a {kind.__module__}.{kind.__qualname__}, which is not plain data: pass strings, "

@@ -236,7 +236,7 @@ def _stop(context: "SparkContext") -> None:
 
 def _defaults(spec: JobSpec, *, is_local: bool) -> dict[str, str]:
     """Return the settings that apply unless the user or Spark's configuration overrides them."""
-    # Spark can't stop backups once tasks turn out to make paid calls, and needs another host.
+    # Backups would repeat paid calls, and Spark runs them only on another host.
     has_backups = spec.backups is True and not is_local
     defaults = {
         "spark.task.maxFailures": str(spec.max_attempts),
