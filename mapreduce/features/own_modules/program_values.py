@@ -10,12 +10,14 @@ import contextvars
 import math
 import os
 import pickle
+import threading
 import typing
 from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping, Sized
 from types import FunctionType, SimpleNamespace
 from typing import Any, BinaryIO
 
+from mapreduce.engine.usercode.isolation.namespaces import Parts
 from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.features.own_modules import (
     cached_results,
@@ -27,7 +29,7 @@ from mapreduce.features.own_modules import (
 )
 from mapreduce.features.own_modules.cached_results import SMALL_BYTES
 from mapreduce.features.own_modules.checksums import attributes_of, checksum
-from mapreduce.features.own_modules.search import Search, comes_with_use, function_in
+from mapreduce.features.own_modules.search import Search, comes_with_use, function_in, wrappers
 from mapreduce.features.own_modules.trees import ATOMS, MAX_DEPTH, MAX_PARTS
 from mapreduce.features.own_modules.value_file import (
     OFFSET_BYTES,
@@ -40,6 +42,7 @@ from mapreduce.features.own_modules.value_file import (
 )
 
 _PLAIN_BASES = {abc.ABC, typing.Generic, SimpleNamespace, *argparse.Namespace.__mro__}
+_LOCKS = type(threading.Lock()), type(threading.RLock())
 _OWN_PICKLING = "__reduce__", "__reduce_ex__", "__getstate__", "__new__", "__del__"
 
 
@@ -87,8 +90,16 @@ def write(
             for current in [value.get()] if value in contextvars.copy_context() else ():
                 if optional := writer.write_optional(name, prefix + name, current, math.inf):
                     context_values[prefix, name] = optional
+        elif issubclass(type(value), threading.local):
+            if optional := writer.write_optional(name, prefix + name, {**vars(value)}, SMALL_BYTES):
+                context_values[prefix, name] = optional
         elif prefix + name not in found and not value_file.is_of_library(name, value):
             unnamed[prefix][name] = writer.write_optional(name, prefix + name, value, SMALL_BYTES)
+    closures = {
+        (prefix, index): writer.write_closure(prefix, wrapper)
+        for prefix in search.decorated()
+        for index, wrapper in enumerate(wrappers(prefix))
+    }
     offset = file.tell()
     contents = Contents(
         variables=variables,
@@ -108,6 +119,7 @@ def write(
         pid=os.getpid(),
         unnamed=unnamed,
         context_values=context_values,
+        closures=closures,
         clients=client_settings,
     )
     pickle.dump(contents, file)
@@ -264,6 +276,15 @@ class _Writer:
         slot = self.slot(name, place, value)
         self.write_pickles()
         return slot
+
+    def write_closure(self, prefix: str, wrapper: FunctionType) -> list[Slot]:
+        """Write all data in a closure, or none, because a flag may guard a part that can't go."""
+        slots = [
+            self.write_optional(name, prefix + name, value, SMALL_BYTES)
+            for name, value in Parts(wrapper).items()
+            if not (name == "__defaults__" or callable(value) or type(value) in _LOCKS)
+        ]
+        return [] if None in slots else list(filter(None, slots))
 
     def needs_setting(self, key: str) -> bool:
         """Return whether the job's code uses a client, but doesn't change this setting itself."""

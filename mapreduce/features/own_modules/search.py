@@ -26,6 +26,7 @@ _CALLED_WITHOUT_NAME = {"__call__", "__enter__", "__getattr__", "setup", "map", 
 """The methods that Python or the engine calls."""
 _LOOKUPS_BY_NAME = "getattr", "globals", "vars"
 _IMPORTS_BY_NAME = {"import_module"}, {"__import__"}, {"sys", "modules"}
+_MAX_WRAPPERS = 20
 _CODE = ModuleType, type, FunctionType, BuiltinFunctionType
 _WITH_CONTENT = (Enum, dict, list, set, frozenset, tuple, str, bytes, int, float)
 """Base classes whose instances hold data outside their attributes, and so are compared whole."""
@@ -223,6 +224,12 @@ class Search:
         if is_plain and f"{module}:{code.__qualname__}" == place:
             yield f"{place}."
 
+    def decorated(self) -> list[str]:
+        """Return the prefixes of the imported functions that are hidden by a wrapper."""
+        wrappers = (f for f in self._functions if "__wrapped__" in vars(f))
+        imported = (f for f in wrappers if self._has_imported(f.__module__))
+        return sorted({f"{f.__module__}:{f.__qualname__}." for f in imported})
+
     def subclasses(self) -> list[type]:
         """Return the subclasses of the user's reached classes, if the code can find them."""
         if "__subclasses__" not in self.names:
@@ -315,6 +322,15 @@ def namespace(prefix: str) -> Any:
         if not issubclass(type(owner := attributes_of(owner).get(step)), type | FunctionType):
             return None
     return owner
+
+
+def wrappers(prefix: str) -> list[FunctionType]:
+    """Return the user's functions that wrap the one at `prefix`, beginning with the outermost."""
+    chain = [namespace(prefix)]
+    while "__wrapped__" in attributes_of(chain[-1]) and len(chain) <= _MAX_WRAPPERS:
+        chain.append(chain[-1].__wrapped__)
+    functions = (outer for outer in chain[:-1] if type(outer) is FunctionType)
+    return [outer for outer in functions if is_own(outer.__globals__.get("__name__", ""))]
 
 
 def function_in(method: Any) -> Any:

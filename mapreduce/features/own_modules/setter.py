@@ -17,11 +17,13 @@ import io
 import mmap
 import os
 import pickle
+import threading
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from pathlib import Path
 from typing import Any
 
+from mapreduce.engine.usercode.isolation.namespaces import Parts
 from mapreduce.errors import JobError
 from mapreduce.features.own_modules import (
     env_flow,
@@ -32,7 +34,7 @@ from mapreduce.features.own_modules import (
 )
 from mapreduce.features.own_modules.checksums import attributes_of, checksum
 from mapreduce.features.own_modules.env_watch import Position
-from mapreduce.features.own_modules.search import namespace
+from mapreduce.features.own_modules.search import namespace, wrappers
 from mapreduce.features.own_modules.trees import ATOMS, Steps, Tree
 from mapreduce.features.own_modules.value_file import (
     Contents,
@@ -92,11 +94,31 @@ class Setter:
         for prefix, slots in self._contents.unnamed.items():
             if (owner := namespace(prefix)) is not None:
                 self._set_unnamed(prefix, owner, slots)
+        self._set_context_values()
+        self._set_closures()
+
+    def _set_context_values(self) -> None:
         for (prefix, name), slot in self._contents.context_values.items():
             variable = attributes_of(namespace(prefix)).get(name)
             box: dict[str, Any] = {}
             if type(variable) is ContextVar and self._set_if_possible(box, slot):
                 variable.set(box[name])
+            is_local = isinstance(variable, threading.local) and self._is_programs(prefix + name)
+            if is_local and self._set_if_possible(box, slot):
+                vars(variable).update(box[name])
+
+    def _set_closures(self) -> None:
+        for (prefix, index), slots in self._contents.closures.items():
+            for wrapper in wrappers(prefix)[index : index + 1]:
+                parts = Parts(wrapper)
+                box = dict(parts)
+                for slot in slots if self._is_programs(prefix[:-1]) else ():
+                    if slot.key in box and self._set_if_possible(box, slot):
+                        parts.write(slot.key, box[slot.key])
+
+    def _is_programs(self, place: str) -> bool:
+        """Return whether a variable takes the program's value, because `env` has not set it."""
+        return not env_flow.includes(self._from_env, place)
 
     def _set_unnamed(self, prefix: str, owner: Any, slots: Mapping[str, Slot | None]) -> None:
         own = dict(vars(owner))
@@ -106,7 +128,7 @@ class Setter:
         loads_itself = None in empty.values() and "True" in outlines
         for name, slot in slots.items():
             is_kept = loads_itself and name in empty
-            if slot and not is_kept and not env_flow.includes(self._from_env, prefix + name):
+            if slot and not is_kept and self._is_programs(prefix + name):
                 self._set_if_possible(owner, slot)
 
     def _set_if_possible(self, owner: Any, slot: Slot) -> bool:
@@ -125,7 +147,7 @@ class Setter:
             return
         for name in (self._contents.names & vars(owner).keys()) - self._contents.defined[prefix]:
             is_code = name.startswith("__") or issubclass(type(vars(owner)[name]), trees.CODE)
-            if not is_code and not env_flow.includes(self._from_env, prefix + name):
+            if not is_code and self._is_programs(prefix + name):
                 put(owner, name, MISSING)
 
     def _merge(self, from_env: dict[Variable, Slot]) -> None:

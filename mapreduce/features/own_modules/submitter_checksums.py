@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from mapreduce.engine.plan.specs import Compared
+from mapreduce.engine.usercode.isolation import open_files
 from mapreduce.engine.usercode.shipping.ownership import location_of
 from mapreduce.engine.usercode.shipping.stored_code import secrets_in
 from mapreduce.features.own_modules import env_flow, env_reads, lost_changes, private_files
@@ -74,6 +75,8 @@ def _with_values(
     answers = run_ends.enter_context(private_files.opened())[1]
     modules = program_values.write(file, path, search, changed_env, answers)
     file.flush()
+    values = (value for _, _, value in search.all_variables())
+    run_ends.enter_context(open_files.shared_with_tasks(values))
     return Compared(values=path, locations=_locations(modules, sent), modules=search.modules())
 
 

@@ -137,7 +137,9 @@ class Contents(NamedTuple):
     unnamed: dict[str, dict[str, Slot | None]]
     """The other variables of each module or class, by its prefix; None if they can't be sent."""
     context_values: dict[Variable, Slot]
-    """The value of each `ContextVar` that has one."""
+    """The value of each `ContextVar` that has one, and the attributes of each `threading.local`."""
+    closures: dict[tuple[str, int], list[Slot]]
+    """The state of decorators, by the function's prefix and the index among its `wrappers`."""
     clients: dict[Variable, dict[str, str]]
     """The settings of the clients in the variables: see `clients`."""
 

@@ -148,6 +148,11 @@ class CodeState:
             return False
         return True
 
+    def values(self) -> Iterator[Any]:
+        """Yield the current objects of all tracked names."""
+        for names in self._names.values():
+            yield from names.current()
+
     def rebound(self) -> Iterator[tuple[tuple[int, str], Any, Any]]:
         """Yield the place of each name that tasks have rebound, with its old and new object."""
         for space, names in self._names.items():

@@ -41,7 +41,8 @@ class Loads(ImportHook):
         self.count = 0
         """How many loads `keep` has accepted."""
         self._code = code
-        self._imports: list[CodeState] = []
+        self.imports: list[CodeState] = []
+        """The saved state of each import."""
         self._modules: set[str] = set()
         self._importing: list[ModuleType] = []
         self._objects: dict[tuple[int, str], Any] = {}
@@ -52,7 +53,7 @@ class Loads(ImportHook):
         `state` is `code`, or the part that the tasks have used. `resident` returns the modules that
         are never reset.
         """
-        states = [state, *self._imports]
+        states = [state, *self.imports]
         caches = {cached for saved in states for cached in saved.caches}
         misses = [cached.cache_info().misses for cached in caches]
         rebound = [change for saved in states for change in saved.rebound()]
@@ -75,7 +76,7 @@ class Loads(ImportHook):
         return is_kept
 
     def clear(self) -> None:
-        self.count, self._imports, self._modules, self._objects = 0, [], set(), {}
+        self.count, self.imports, self._modules, self._objects = 0, [], set(), {}
 
     def wants(self, name: str) -> bool:
         package = name.rpartition(".")[0]
@@ -95,7 +96,7 @@ class Loads(ImportHook):
             if is_outermost:  # The modules of one import may configure each other.
                 self._importing = []
         if is_outermost:
-            self._imports.append(CodeState(Program((), ()), 0, self._code, modules))
+            self.imports.append(CodeState(Program((), ()), 0, self._code, modules))
             self._modules.update(module.__name__ for module in modules)
 
 

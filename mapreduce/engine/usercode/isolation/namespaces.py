@@ -45,6 +45,10 @@ class Names:
         self._wanted.update(self._known if wanted is None else wanted)
         return range(before, len(self.names))
 
+    def current(self) -> Iterator[Any]:
+        """Return the objects to which the saved names refer now."""
+        return map(self._space.get, self.names)
+
     def restore(self) -> None:
         """Rebind each name to its saved object, and remove tracked names that tasks added."""
         for name, old, _ in list(self.rebound()):
@@ -55,8 +59,7 @@ class Names:
 
     def rebound(self) -> Iterator[tuple[str, Any, Any]]:
         """Yield each name that `restore` would change, with its saved and its current object."""
-        current = map(self._space.get, self.names)
-        if len(self._space) == len(self._known) and all(map(is_, current, self.objects)):
+        if len(self._space) == len(self._known) and all(map(is_, self.current(), self.objects)):
             return
         saved = dict(zip(self.names, self.objects, strict=True))
         added = (

@@ -7,7 +7,7 @@ import math
 import sys
 import time
 from collections.abc import Callable, Iterator
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from mapreduce.engine.plan.specs import (
     IsolationCost,
@@ -18,7 +18,7 @@ from mapreduce.engine.plan.specs import (
     slices_of,
 )
 from mapreduce.engine.usercode import current, stopping
-from mapreduce.engine.usercode.isolation import per_process
+from mapreduce.engine.usercode.isolation import open_files, per_process
 from mapreduce.engine.usercode.isolation.codestate import KEPT_BYTES, CodeState
 from mapreduce.engine.usercode.isolation.input_summary import summary_of
 from mapreduce.engine.usercode.isolation.loads import Loads, spans_task
@@ -140,6 +140,7 @@ class TaskCode:
             ):
                 yield self._code.program
                 self.drawn = self._randomness.drawn()
+                open_files.flush(self._values())
         finally:
             has_new_results = self._scope.results_made != results_made
             has_changed_settings = self._settings.restore(has_new_results=has_new_results)
@@ -182,6 +183,12 @@ class TaskCode:
         uncopied = tuple(self._code.uncopied)
         self._reload()
         return uncopied
+
+    def _values(self) -> Iterator[Any]:
+        """Yield the objects of the last task's variables, and the results of `per_process`."""
+        for state in (self._part or self._code, *self._loads.imports):
+            yield from state.values()
+        yield from (result.value for result in self._scope)
 
     def _users_code(self, key: _Key | None) -> tuple[object, ...]:
         if key is None:

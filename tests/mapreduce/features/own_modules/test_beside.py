@@ -196,3 +196,77 @@ def test_changed_client_is_refused_unless_the_import_or_env_explains_it(module, 
     assert "sesame" not in str(e.value)
     steps = module("steps", "import api\ndef name(_): return api.os.name")
     assert mapped(steps.name) == ["posix"]
+
+
+def test_attributes_of_a_thread_local_reach_tasks(module):
+    units = module("units", """
+        import sqlite3, threading
+        local, lazy = threading.local(), threading.local()
+        def database():
+            if not getattr(lazy, "is_open", False):
+                lazy.is_open, lazy.database = True, sqlite3.connect(":memory:")
+            return lazy.database
+        def observe(_): return getattr(local, "unit", "m"), *database().execute("select 1")
+    """)  # fmt: skip
+    units.database()
+    for unit in ("km", "mile"):
+        units.local.unit = unit
+        assert mapped(units.observe, reuse=True) == [(unit, (1,))]
+    units.database().close()
+
+
+def test_state_of_decorators_reaches_tasks_unless_it_comes_from_env(module, monkeypatch):
+    monkeypatch.setenv("FACTOR", "1")
+    prices = module("prices", """
+        import functools, os, threading
+        def scaled(function):
+            options, lock = {"factor": 1}, threading.Lock()
+            @functools.wraps(function)
+            def wrapper(*arguments):
+                with lock: return function(*arguments) * options["factor"]
+            wrapper.options = options
+            return wrapper
+        def shifted(offset):
+            def decorate(function):
+                @functools.wraps(function)
+                def wrapper(number): return function(number) + offset
+                def shift(new):
+                    nonlocal offset
+                    offset = new
+                wrapper.shift = shift
+                return wrapper
+            return decorate
+        @scaled
+        @shifted(0)
+        def price(number): return number
+        class Shop:
+            @scaled
+            def price(self, number): return 1
+        @shifted(int(os.environ["FACTOR"]))
+        def from_env(number): return number
+        def observe(number): return price(number), Shop().price(number), from_env(number)
+    """)  # fmt: skip
+    prices.price.shift(5)
+    for factor in (2, 3):
+        prices.price.options["factor"] = prices.Shop.price.options["factor"] = factor
+        assert mapped(prices.observe, reuse=True, env={"FACTOR": "7"}) == [(5 * factor, factor, 7)]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "def write(number): print(number, file=file)",
+        "table = csv.DictWriter(file, ['n'])\ndef write(number): table.writerow({'n': number})",
+        "get = per_process(lambda: open('rows', 'a'))\ndef write(n): print(n, file=get())",
+        "files = {}\ndef write(n): print(n, file=files.setdefault(n, open('rows', 'a')))",
+    ],
+)
+def test_file_that_stays_open_has_the_lines_of_the_program_and_of_tasks(module, text):
+    top = "import csv\nfrom mapreduce import per_process\nfile = open('rows', 'w')\n"
+    rows = module("rows", top + text)
+    with rows.file:
+        print("first", file=rows.file)
+        mapped(rows.write, 3)
+        print("last", file=rows.file)
+    first, *numbers, last = Path("rows").read_text().split()
+    assert (first, sorted(numbers), last) == ("first", ["0", "1", "2"], "last")

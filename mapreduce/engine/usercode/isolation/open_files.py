@@ -1,0 +1,60 @@
+"""Flushes the files that the user's variables keep open, as a log or a table of results may be.
+
+A plain loop writes them through one buffer, which Python flushes at exit. Here the program and each
+task process have their own buffer and position, and a task process may be killed once it is idle.
+"""
+
+import contextlib
+import io
+import itertools
+import os
+from collections.abc import Iterable, Iterator
+from types import ModuleType
+from typing import Any
+
+from mapreduce.engine.usercode.isolation.referents import levels_below
+from mapreduce.engine.usercode.isolation.sharing import CODE
+
+MAX_DEPTH = 7
+"""Enough references to reach the file of a `csv.DictWriter` in an object in a dict."""
+MAX_PARTS = 1000
+"""A larger collection is taken for data, and is not searched for files."""
+
+_BUFFERED = io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom
+
+
+def flush(values: Iterable[Any]) -> list[io.IOBase]:
+    """Flush and return the files in `values` that are open for writing. Pipes are left alone."""
+    flushed = []
+    for level in itertools.islice(levels_below([*values], _searched), MAX_DEPTH):
+        for file in (part for part in level if type(part) in _BUFFERED):
+            with contextlib.suppress(ValueError):  # The file is closed.
+                if file.writable() and file.seekable():
+                    file.flush()
+                    flushed.append(file)
+    return flushed
+
+
+@contextlib.contextmanager
+def shared_with_tasks(values: Iterable[Any]) -> Iterator[None]:
+    """Let the program's files in `values` continue after what tasks append during the block."""
+    at_end = []
+    for file in flush(values):
+        with contextlib.suppress(ValueError):  # It has no descriptor.
+            if os.lseek(file.fileno(), 0, os.SEEK_CUR) == os.fstat(file.fileno()).st_size:
+                at_end.append(file)
+    try:
+        yield
+    finally:
+        for file in at_end:
+            with contextlib.suppress(ValueError, OSError):  # It is closed or compressed.
+                file.seek(0, os.SEEK_END)
+
+
+def _searched(level: list[Any]) -> Iterator[Any]:
+    budget = 10 * MAX_PARTS
+    for part in level:
+        size = len(part) if issubclass(type(part), dict | list | set | tuple) else 1
+        if size <= min(MAX_PARTS, budget) and not issubclass(type(part), (*CODE, ModuleType)):
+            budget -= size
+            yield part
