@@ -162,7 +162,7 @@ def test_unhashable_key_error_names_the_operation() -> None:
         (lambda: NUMBERS.map(None), "map takes a function"),
         (lambda: NUMBERS.sort(picky_call), "sort can't await picky_call"),
         (lambda: NUMBERS.map(str, concurrency=3), "with an async function"),
-        (lambda: NUMBERS.map(round, ndigits=3), "functools.partial"),
+        (lambda: NUMBERS.map(round, ndigits=3), "has no argument"),
         (lambda: NUMBERS.map_batches(list, size=0), "size must be"),
         (lambda: NUMBERS.sample(10), "fraction must be from 0 to 1"),
         (lambda: NUMBERS.distinct(reducers=0), "reducers"),
