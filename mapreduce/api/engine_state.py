@@ -15,6 +15,8 @@ class EngineState:
 
     measured: Callable[[], float] | None = None
     """Returns the progress measured by the engine."""
+    waited_s: Callable[[], float] = float
+    """Returns how long all calls of the attempt have waited for rate limits."""
     find_file: Callable[[str], Path] | None = None
     """Implements `Context.file`."""
     find_broadcast: Callable[..., Mapping[Any, tuple[Any, ...]]] | None = None

@@ -59,8 +59,9 @@ LEADER_TIMEOUT_S = 1.0
 """The timeout for asking a master whether it is the leader."""
 READ_ONLY_CALLS = (
     "job_status", "await_job", "jobs", "await_workers", "scoreboard", "output", "history",
-    "latest_tasks", "list_jobs",
+    "latest_tasks", "list_jobs", "reserve_turns",
 )  # fmt: skip
+"""The calls that are safe to repeat."""
 RETRY_S = 0.1
 
 Record = dict[str, Any]
@@ -167,6 +168,9 @@ class Connection:
 
     def drain_worker(self, name: str, draining: bool = True) -> None:
         self._call("drain_worker", name, draining)
+
+    def reserve_turns(self, name: str, interval_s: float, count: int) -> float:
+        return float(self._call("reserve_turns", name, interval_s, count))
 
     def job_status(self, name: str) -> Record:
         return self._record("job_status", name)

@@ -37,6 +37,7 @@ from mapreduce.executor.warm.spares import Spares
 from mapreduce.features.environments import installations, masking
 from mapreduce.features.environments.requirements import InstallTask
 from mapreduce.features.outcomes import Outcome
+from mapreduce.features.rate_limits.schedule import Reserve
 from mapreduce.features.skipping import search
 
 IDLE_S = 60.0
@@ -95,6 +96,7 @@ class Executor:
         allowance: The worker limits that the machine's owner has set.
         open_gate: Opens a store proxy endpoint for each sandboxed process.
         spares: Supplies processes with kept `per_process` results, and takes them back at the end.
+        reserve: Pickled for each child, whose rate limits then get their turns from it.
     """
 
     def __init__(
@@ -108,12 +110,15 @@ class Executor:
         allowance: WorkerLimits = UNLIMITED,
         open_gate: OpenEndpoint | None = None,
         spares: Spares | None = None,
+        reserve: Reserve | None = None,
     ) -> None:
         self._spares = spares
         self._open_gate = open_gate
         allowance = msgspec.structs.replace(allowance, slots=slots)
         may_rest = spares is not None
-        self._config = ChildConfig(pickle.dumps(open_store), files, place, allowance, may_rest)
+        self._config = ChildConfig(
+            pickle.dumps(open_store), files, place, allowance, may_rest, pickle.dumps(reserve)
+        )
         self._monitor = ResourceMonitor(allowance) if allowance.limited else None
         self._on_done = on_done
         self._lock = RLock()

@@ -36,6 +36,8 @@ from mapreduce.features.diagnostics.metering import Meter
 from mapreduce.features.environments import masking
 from mapreduce.features.environments.requirements import InstallTask
 from mapreduce.features.outcomes import FullResult
+from mapreduce.features.rate_limits import sites
+from mapreduce.features.rate_limits.schedule import Reserve
 from mapreduce.features.remembering import places
 from mapreduce.features.reuse.code.messages import FingerprintTask, LookTask, seeds_of
 from mapreduce.features.skipping.record_ranges import SomeRecords, all_records
@@ -62,14 +64,20 @@ class Host(NamedTuple):
     """Receives progress lines while the job's requirements are installed."""
     is_remote: bool = False
     """True if the process may be on another machine than the program, although `files` is local."""
+    reserve: Reserve | None = None
+    """Hands out the turns of rate limits. By default they are kept in the program's folder."""
+    shares: int = 1
+    """See `sites.Site.shares`."""
 
 
 def dispatch(host: Host, subjob: SubjobSpec, task: Task) -> FullResult:
     """Call the function for the task's kind. Raises as `attempts.run_attempt` does."""
     is_on_cluster = host.files == "store"
     store = host.store if is_on_cluster and not subjob.spec.caller else None
-    with places.in_task(
-        subjob.spec, host.scratch, store, is_remote=is_on_cluster or host.is_remote
+    is_remote = is_on_cluster or host.is_remote
+    with (
+        places.in_task(subjob.spec, host.scratch, store, is_remote=is_remote),
+        sites.in_task(subjob, host.reserve, host.shares),
     ):
         return _HANDLERS[type(task)](host, subjob, task)
 
@@ -98,6 +106,7 @@ def _run_map_or_reduce(
         attempts.open_attempt(subjob, task_spec, program, environment, selection) as task,
     ):
         task.context._engine.hide_secrets = functools.partial(masking.masked, env=env)
+        task.context._engine.waited_s = sites.waits.stopwatch()
         with (
             loaded.recorder.task(
                 subjob, task_spec, host.scratch, loaded.code.kept_loads

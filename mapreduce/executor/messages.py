@@ -1,5 +1,7 @@
 """The messages between an executor and its child processes."""
 
+import pickle
+
 import msgspec
 
 from mapreduce.data.inputs import Files
@@ -30,6 +32,8 @@ class ChildConfig(msgspec.Struct, frozen=True):
     allowance: WorkerLimits = WorkerLimits()
     may_rest: bool = False
     """Whether the child may stay alive after the run, to keep its `per_process` results."""
+    reserve: bytes = pickle.dumps(None)
+    """A pickled `Reserve` for rate limits, if a program's tasks may be on several machines."""
 
 
 class Rest(msgspec.Struct, frozen=True, tag=True):

@@ -313,6 +313,7 @@ class TaskProcess:
             if message is None:
                 self._watch.measure()
             elif message.attempt == attempt:
+                self._limited_since += message.waited_s - progress.waited_s
                 progress = message
                 self._watch.records = message.usage.records if message.usage else 0
             on_progress(msgspec.structs.replace(progress, usage=self._watch.usage))

@@ -14,6 +14,7 @@ from mapreduce.engine.usercode.shipping import recursion
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.errors import JobError
 from mapreduce.features.own_modules import beside
+from mapreduce.features.rate_limits import sites
 from mapreduce.features.remembering import places
 from mapreduce.runners import display
 from mapreduce.runners.local import pipes
@@ -59,6 +60,7 @@ def run_with(
                 spec = places.for_local_paths(spec, has_other_machines=True)
                 return allocation.run(rendezvous, spec, code, on_status)
         spec = places.for_local_paths(spec, has_other_machines=runner == "spark")
+        spec = sites.with_program(spec, is_local=True)
         spec = replace(spec, code=replace(spec.code, written_files=written_files()))
         if runner == "inline":
             from mapreduce.runners.local import inline

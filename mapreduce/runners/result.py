@@ -21,7 +21,7 @@ from mapreduce.data.formats import FILES, Batch, hive, partition_types
 from mapreduce.data.formats.pickled import unpacked
 from mapreduce.data.locations import ITEMS, RANGE, is_uploaded
 from mapreduce.data.outputs import Output, snapshots
-from mapreduce.engine.plan.call_counters import ANSWERS_FOUND, CALLS_MADE
+from mapreduce.engine.plan.call_counters import ANSWERS_FOUND, CALLS_MADE, WAITED_MS
 from mapreduce.engine.plan.notes import DELETED, Note
 from mapreduce.engine.plan.reject_limit import REJECTED_COUNTER
 from mapreduce.engine.scheduling.status import JobStatus
@@ -290,6 +290,8 @@ def warn(result: RunResult) -> None:
     made, found = (result.counters.get(name, 0) for name in (CALLS_MADE, ANSWERS_FOUND))
     if made or found:
         print(f"remembered: calls made {made:,}, answers found {found:,}", file=sys.stderr)
+    if waited_ms := result.counters.get(WAITED_MS):
+        print(f"rate limits: calls waited {waited_ms / 1000:,.1f} s in total", file=sys.stderr)
 
 
 def explain_reruns(result: RunResult, progress: Progress | bool | None) -> None:

@@ -55,6 +55,7 @@ CALLS_OF_USERS = {
     "remove_job run_job_with interrupt_job preview_job preview_run clear_cache resubmit_job "
     "interrupt_run",
     Role.ADMIN: "drain_worker",
+    Role.SERVER: "reserve_turns",
 }
 """The methods of `ClientService` that are served, by the role that they need."""
 FORWARDED = frozenset(["leader", *" ".join(CALLS_OF_USERS.values()).split()])

@@ -10,6 +10,7 @@ import contextlib
 import functools
 import logging
 import math
+import os
 import platform
 import queue
 import secrets
@@ -25,7 +26,7 @@ import msgspec
 import zerorpc
 from gevent.event import Event
 
-from dynamo import release
+from dynamo import keyfiles, release
 from dynamo.errors import DynamoError
 from dynamo.net.identity import Identity
 from dynamo.net.server import exporter
@@ -39,6 +40,7 @@ from mapreduce.cluster.serverlog import ServerLog
 from mapreduce.cluster.worker import metrics as worker_metrics
 from mapreduce.cluster.worker.health_check import Fitness
 from mapreduce.cluster.worker.log_aggregation import LogAggregator
+from mapreduce.cluster.worker.turns import MastersTurns
 from mapreduce.engine.processes.worker_limits import UNLIMITED, WorkerLimits
 from mapreduce.engine.scheduling.events import AttemptId
 from mapreduce.executor.executor import Executor
@@ -118,10 +120,12 @@ def serve(
     worker = TaskServer(
         name, node, slots, masters, open_store, tell, host, allowance, open_store_inside, open_gate
     )
+    key = os.environ.get(keyfiles.ENVIRONMENT, "")
+    turns = MastersTurns(tuple(masters), key, cluster, allowance.is_sandboxed)
     exported.add(worker_metrics.METRICS, worker.status)
     for number in (signal.SIGTERM, signal.SIGINT):
         gevent.signal_handler(number, worker.stop)
-    worker.run(has_joined=has_joined, idle_exit_s=idle_exit_s)
+    worker.run(turns, has_joined=has_joined, idle_exit_s=idle_exit_s)
 
 
 class TaskServer:
@@ -216,7 +220,9 @@ class TaskServer:
             "has_master": self._term > 0 and not self._failed_calls,
         }
 
-    def run(self, *, has_joined: bool = False, idle_exit_s: float | None = None) -> None:
+    def run(
+        self, turns: MastersTurns, *, has_joined: bool = False, idle_exit_s: float | None = None
+    ) -> None:
         """Run tasks until `stop` is called, or until the worker has been idle for `idle_exit_s`.
 
         Then end all child processes and send a last report. `has_joined` means that the worker
@@ -232,6 +238,7 @@ class TaskServer:
                 place=f"worker {self._name}",
                 allowance=self._allowance,
                 open_gate=self._open_gate,
+                reserve=turns,
             ) as executor:
                 self._executor = executor
                 self._logs = LogAggregator(self._store, executor.printed, self._server_log)

@@ -175,8 +175,8 @@ class Lifecycle:
                     subjobs[attempt.task.job].on_map_won(result)
                 # Tasks that call services get no backup attempts by default. It is not too late to
                 # forbid them, because a stage starts no backups before its first result.
-                is_remembering = not result.counters.keys().isdisjoint(CALL_COUNTERS)
-                if (result.is_async or is_remembering) and self.run.spec.backups is None:
+                has_calls = not result.counters.keys().isdisjoint(CALL_COUNTERS)
+                if (result.is_async or has_calls) and self.run.spec.backups is None:
                     self._emit(events.BackupsForbidden(attempt.task.job))
                 subjobs[attempt.task.job].parts_won += len(result.parts)
                 self._count_rejects(action)

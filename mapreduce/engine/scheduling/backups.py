@@ -76,7 +76,7 @@ def _slow_attempts(
     min_age_s = max(policy.backup_after_s, policy.backup_after_medians * usual_s)
     left: dict[AttemptId, float] = {}
     for attempt in stage.running.values():
-        began = began_at(attempt, job)
+        began = began_at(attempt, job) + attempt.waited_s
         if now - began > min_age_s and not _has_backup(stage, attempt):
             left_s = seconds_left(attempt, began, now)
             if left_s > usual_s:

@@ -197,6 +197,8 @@ class WorkerReported(Event, frozen=True):
     capacity: Capacity = Capacity()
     usages: tuple[tuple[AttemptId, Usage], ...] = ()
     """The resource usage of running attempts. It is final if an attempt is then killed or lost."""
+    waits: tuple[tuple[AttemptId, float], ...] = ()
+    """The seconds for which running attempts have waited for rate limits."""
 
 
 class WorkerLost(Event, frozen=True):

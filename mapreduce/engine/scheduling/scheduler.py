@@ -264,6 +264,9 @@ class Scheduler(SchedulerTables):
         for attempt_id, usage in event.usages:
             if known := worker.attempts.get(attempt_id):
                 known.usage = usage
+        for attempt_id, waited_s in event.waits:
+            if known := worker.attempts.get(attempt_id):
+                known.waited_s = waited_s
         worker.orphans = running - worker.attempts.keys()
         for orphan in sorted(worker.orphans):
             self._actions.append(events.KillAttempt(worker.name, orphan))

@@ -52,6 +52,8 @@ class Attempt:
     """The last reported progress, from 0 to 1."""
     progress_at: float = 0.0
     """When `progress` was reported."""
+    waited_s: float = 0.0
+    """How long the attempt has waited for rate limits."""
     claim: Claim = ONE_SLOT
     """The resources that the attempt occupies on its worker."""
     usage: Usage | None = None

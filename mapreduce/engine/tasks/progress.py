@@ -35,6 +35,8 @@ class AttemptProgress(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """The usage so far. The task process reports the record count, and its parent the rest."""
     has_one_key: bool = False
     """Whether all input records of a reduce task are known to belong to a single key."""
+    waited_s: float = 0.0
+    """See `EngineState.waited_s`. This counts neither for the time limit nor for a backup."""
 
 
 class ProgressReporter:
@@ -90,6 +92,7 @@ class ProgressReporter:
             progress=float(progress) if isinstance(progress, SupportsFloat) else None,
             usage=usage,
             has_one_key=has_one_key(),
+            waited_s=context._engine.waited_s(),
         )
         if report != self._last_report:
             self._last_report = report

@@ -32,6 +32,7 @@ class FunctionContext:
         self._keeps_rejected = keeps_rejected
         self._limit = limit
         self._turn = current_turn()
+        self._pid = os.getpid()
         self._reader: int | None = threading.get_ident()
         """The ID of the thread in which `input` is currently valid, or None."""
         self._call: RepeatableCall | None = None
@@ -223,10 +224,14 @@ def running(task: Context, outputs: Mapping[str, str], limit: RejectLimit | None
         _running.remove(own)
 
 
-def count_in_task(name: str) -> None:
-    """Add 1 to a counter of the running task, if there is one."""
-    if _running:
-        _own_context().count(name)
+def is_in_task() -> bool:
+    return bool(_running)
+
+
+def count_in_task(name: str, by: int = 1) -> None:
+    """Add to a counter of the running task, if there is one."""
+    if _running and _own_context()._pid == os.getpid():  # A task can't see its children's counts.
+        _own_context().count(name, by)
 
 
 def reject_for_error(item: Any, reason: str, message: str) -> None:

@@ -13,7 +13,7 @@ from typing import Any, ParamSpec, TypeVar, cast
 from dynamo import passwords
 from mapreduce.engine.plan.call_counters import ANSWERS_FOUND, CALLS_MADE
 from mapreduce.engine.plan.task_errors import TaskError
-from mapreduce.engine.usercode import awaiting
+from mapreduce.engine.usercode import awaiting, current
 from mapreduce.errors import JobError, place_of
 from mapreduce.features.remembering import answer_files, places
 from mapreduce.features.remembering.answer_files import Keywords
@@ -164,7 +164,7 @@ class _Call:
         if content is None:
             with self._storage_errors("could not be saved, so the function was not called"):
                 self._folder.prepare(self._name)
-        self._site.count(CALLS_MADE if content is None else ANSWERS_FOUND)
+        current.count_in_task(CALLS_MADE if content is None else ANSWERS_FOUND)
         return content
 
     def save(self, content: bytes) -> None:

@@ -27,7 +27,6 @@ from dynamo.system import lookup
 from mapreduce.data.locations import KEYS, check_not_collapsed, is_url, links, with_home
 from mapreduce.engine.plan.specs import Code, JobSpec
 from mapreduce.engine.plan.task_errors import FinalError
-from mapreduce.engine.usercode import current
 from mapreduce.errors import JobError
 from mapreduce.features.remembering import FOLDER_SUFFIX
 
@@ -155,10 +154,6 @@ class Site:
         self._is_remote = is_remote
         self._pid = os.getpid()
         self._folders: dict[Place, Folder] = {}
-
-    def count(self, name: str) -> None:
-        if self._pid == os.getpid():  # a task can't see what its child processes count
-            current.count_in_task(name)
 
     def open(self, place: Place) -> "Folder":
         """Return a function's folder. Raise `FinalError` if its answers would be paid twice."""

@@ -22,6 +22,7 @@ from mapreduce.data.locations import paths_in_store
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.usercode.shipping import item_index, modules, sidefiles
 from mapreduce.errors import JobError
+from mapreduce.features.rate_limits import sites
 from mapreduce.features.remembering import places
 from mapreduce.features.report.record import JobRecord, of_reply
 from mapreduce.runners.cluster import input_copies, outages, polling
@@ -47,6 +48,7 @@ class Submission:
         first_bytes: int = 0,
     ) -> None:
         url_passwords.check(spec)
+        spec = sites.with_program(spec, is_local=False)
         if not spec.caller:
             spec = places.for_cluster(spec, code)
         self._store = to.store

@@ -209,7 +209,7 @@ class SparkDriver(Driver):
             code=self._code,
             compares_libraries=not spark_context.is_on_one_machine(spark),
         )
-        common = Common(subjob_spec, for_tasks, str(Path.cwd()), output)
+        common = Common(subjob_spec, for_tasks, str(Path.cwd()), output, spark.defaultParallelism)
         tasks = [
             self.run.task_spec(AttemptId(TaskId(name, "map", index), 1)) for index in range(maps)
         ]

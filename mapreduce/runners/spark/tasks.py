@@ -20,6 +20,7 @@ import time
 from collections import Counter, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
+from random import SystemRandom
 from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
@@ -41,6 +42,7 @@ from mapreduce.features.diagnostics.metering import Meter
 from mapreduce.features.environments import masking
 from mapreduce.features.environments.masked_output import masked_output
 from mapreduce.features.outcomes import FullResult, Reads
+from mapreduce.features.rate_limits.schedule import Schedule
 from mapreduce.runners.local.packstore import PackStore
 from mapreduce.runners.spark.local_folders import LocalOutput, Refused, check_inputs
 from mapreduce.runners.spark.rejects import Reports
@@ -63,6 +65,8 @@ class Common(NamedTuple):
     folder: str
     """The driver's working directory, for relative paths."""
     output: LocalOutput = LocalOutput()
+    slots: int = 1
+    """How many tasks can run at once. Each gets an equal share of a rate limit."""
 
 
 class Blocks(NamedTuple):
@@ -236,9 +240,8 @@ class _Attempt:
             self._pieces.put(key, data)
         load = functools.partial(_code_loader().load, subjob, self._pieces)
         here = WorkerLimits(worker=socket.gethostname())
-        host = handlers.Host(
-            self._pieces, "local", self._scratch, load, self._meter, here, is_remote=True
-        )
+        host = handlers.Host(self._pieces, "local", self._scratch, load, self._meter, here)
+        host = host._replace(is_remote=True, reserve=_turns.reserve, shares=self._common.slots)
         try:
             return handlers.dispatch(host, subjob, task_spec)
         except TooManyRejects as error:
@@ -273,6 +276,10 @@ def _process_folder() -> Path:
 def _code_loader() -> CodeLoader:
     collect_seldom()
     return CodeLoader("local", _process_folder())
+
+
+_turns = Schedule(lambda interval_s: time.monotonic() + SystemRandom().uniform(0, interval_s))
+"""The turns of rate limits. They begin at a random time, apart from those of other processes."""
 
 
 def _with_local_files(subjob: SubjobSpec) -> SubjobSpec:

@@ -39,6 +39,7 @@ from mapreduce.features.checks import (
     check_requests,
     request_warnings,
 )
+from mapreduce.features.rate_limits import schedule
 from mapreduce.features.reuse import preview
 
 login: ContextVar[str] = ContextVar("login", default="")
@@ -63,6 +64,11 @@ class ClientService(Control):
         """The jobs that are being stored and started, by name."""
         self._arriving: set[str] = set()
         """The `JobSpec.submission` of each call that is creating a job."""
+        self._turns = schedule.after_takeover()
+
+    def reserve_turns(self, name: str, interval_s: float, count: int) -> float:
+        """Reserve turns of a rate limit for a task. See `schedule.Reserve`."""
+        return self._turns.reserve(name, interval_s, count)
 
     def new_job(self, spec: JobSpec, code: bytes) -> JobRecord:
         """Store a job without starting it.

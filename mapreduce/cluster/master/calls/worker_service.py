@@ -170,6 +170,7 @@ def _as_heartbeat(report: Report, draining: bool) -> events.WorkerReported:
         prefetch=report.prefetch,
         capacity=report.capacity,
         usages=tuple((p.attempt, p.usage) for p in report.progress if p.usage),
+        waits=tuple((p.attempt, p.waited_s) for p in report.progress if p.waited_s),
     )
 
 

@@ -332,3 +332,34 @@ def test_leader_hands_over_to_the_named_master_without_failing_any_call(cluster)
     wait_until(lambda: [one["is_behind"] for one in infos().values()] == [False] * 3, "the log")
     with pytest.raises(JobError, match="'m9' is not another master"):
         masters.hand_over(cluster.address, "m9")
+
+
+LIMITED = b"""
+import time
+
+from mapreduce import Mapper, RateLimit
+
+limit = RateLimit(4)
+
+
+class MyMapper(Mapper):
+    def map(self, key, value):
+        for _ in range(3):
+            with limit, open("%s", "a") as file:
+                print(time.monotonic(), file=file)
+        yield value, 1
+"""
+
+
+def test_rate_limit_outlives_a_master_and_a_worker(cluster, tmp_path):
+    (log := tmp_path / "calls").touch()
+    spec = job_spec("limited", reducers=0, split_bytes=len(TEXTS[0]))
+    cluster.connection.submit_job(spec, LIMITED % bytes(log))
+    wait_until(lambda: len(log.read_text().split()) > 4, "the first calls")
+    cluster.end(cluster.wait_for_leader(), signal.SIGKILL)
+    cluster.end("w1", signal.SIGKILL)
+    wait_until(lambda: cluster.connection.job_status("limited")["state"] != "running", "the end")
+    assert cluster.connection.job_status("limited")["state"] == "succeeded"
+    times = sorted(map(float, log.read_text().split()))
+    assert len(times) >= 9 * MAPS
+    assert all(later - at > 1 for at, later in zip(times, times[8:]))

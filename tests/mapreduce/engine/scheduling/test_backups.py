@@ -67,6 +67,12 @@ class TestBackupTiming:
         ]
         assert s.status("job").backups == 1
 
+    def test_waiting_for_a_rate_limit_delays_the_backup(self):
+        s = with_straggler(seconds=2.0)
+        s.handle(WorkerReported("w1", "n1", 1, (map_attempt(0),), waits=((map_attempt(0), 1),)), 3)
+        assert s.handle(Tick(), 4.0) == []
+        assert len(runs(s.handle(Tick(), 4.1))) == 1
+
     def test_no_backup_starts_before_the_minimum_delay(self):
         s = with_straggler(seconds=0.01)
         assert s.handle(Tick(), 1.0) == []

@@ -1,0 +1,108 @@
+"""Where a call of a `RateLimit` gets its turns, and how long the calls of this process wait."""
+
+import atexit
+import contextlib
+import functools
+import hashlib
+import multiprocessing
+import os
+import shutil
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from mapreduce.engine.plan.specs import JobSpec, SubjobSpec
+from mapreduce.engine.plan.task_errors import TaskError
+from mapreduce.features.rate_limits.schedule import Reserve, reserve_in_folder
+
+
+class Site(NamedTuple):
+    """`program` is the folder of a program's turns, or its name in a schedule that others use."""
+
+    program: str
+    shared: Reserve | None = None
+    shares: int = 1
+    """The number of schedules among which each rate is divided."""
+
+    def reserve(self, name: str, interval_s: float, count: int) -> float:
+        if self.shared:
+            return self.shared(f"{self.program}/{name}", interval_s, count)
+        try:
+            return reserve_in_folder(self.program, name, interval_s, count)
+        except OSError as error:  # No item may be rejected for this.
+            raise TaskError(f"a RateLimit can't keep its turns in TMPDIR: {error}") from error
+
+
+_of_task: Site | None = None
+
+
+def current() -> Site:
+    return _of_task or _of_program()
+
+
+@functools.cache
+def _of_program() -> Site:
+    """Return this program's site, which the processes of its own pools share."""
+    token = _digest(multiprocessing.current_process().authkey)
+    folder = f"{tempfile.gettempdir()}/mapreduce-limits-{token}"
+    if multiprocessing.parent_process() is None:
+        pid = os.getpid()
+        atexit.register(lambda: os.getpid() == pid and shutil.rmtree(folder, ignore_errors=True))
+    return Site(folder)
+
+
+def _digest(secret: bytes) -> str:
+    return hashlib.sha256(secret).hexdigest()[:24]
+
+
+def with_program(spec: JobSpec, *, is_local: bool) -> JobSpec:
+    """Tell a job's tasks whose limits they use. Other users may read a cluster's spec."""
+    program = current().program
+    name = program if is_local else _digest(os.fsencode(program))
+    return replace(spec, code=replace(spec.code, program=name))
+
+
+@contextlib.contextmanager
+def in_task(subjob: SubjobSpec, shared: Reserve | None, shares: int) -> Iterator[None]:
+    """Use a job's site during the block. A job that a task runs inline keeps that task's site."""
+    global _of_task
+    outer, program = _of_task, subjob.spec.code.program
+    if not outer and (program or shared):
+        _of_task = Site(program or subjob.run, shared, shares)
+    try:
+        yield
+    finally:
+        _of_task = outer
+
+
+class Waits:
+    """Measures the time in which calls wait for a turn while no limited call is running."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._waiting = self._running = 0
+        self._total_s = self._changed_at = 0.0
+
+    def add(self, waiting: int = 0, running: int = 0) -> float:
+        """Change the numbers of calls, and return the seconds so far."""
+        with self._lock:
+            now = time.monotonic()
+            if self._waiting and self._running <= 0:
+                self._total_s += now - self._changed_at
+            self._changed_at = now
+            self._waiting += waiting
+            self._running += running
+            return self._total_s
+
+    def stopwatch(self) -> Callable[[], float]:
+        """Return a function that returns the seconds from now on."""
+        before_s = self.add()
+        return lambda: self.add() - before_s
+
+
+waits = Waits()
+os.register_at_fork(after_in_child=functools.partial(Waits.__init__, waits))
