@@ -2,7 +2,9 @@
 
 Spreadsheets that write decimal commas separate their fields with semicolons, and most programs that
 write tabs have decimal points. So a field that shows the usual mark of its delimiter settles the
-others. Among tabs, a comma beside decimal points is more likely to separate a pair.
+others. In a TSV file, a comma beside decimal points is more likely to separate a pair.
+
+Nothing is settled in a job's output, because its fields may come from different sources.
 """
 
 import functools
@@ -27,15 +29,14 @@ class DecimalMarks:
     def settled(self, name: FieldName, values: FieldValues) -> Notation | None:
         """Return the notation that other fields show for the numbers of a field, if any."""
         usual = {";": ",", "\t": "."}.get("".join(self._delimiters))
-        if not usual or not any(marks[usual] - {name} for marks in self._shown):
+        if not usual or values.is_from_jobs:
             return None
-        has_both = any(all(marks.values()) for marks in self._shown)
-        if any(not marks[usual] for marks in self._shown):
-            return None  # the files disagree
+        if any(not marks[usual] or all(marks.values()) for marks in self._shown):
+            return None  # a file shows the other mark
+        if not any(marks[usual] - {name} for marks in self._shown):
+            return None
         if usual == ",":
-            return None if has_both else DECIMAL_COMMA
-        if has_both and (values.has_sign(",") or values.is_from_jobs):
-            return None  # a job may have added its own floats to regional text
+            return DECIMAL_COMMA
         return DECIMAL_POINT if values.has_sign(",") else PLAIN
 
     def may_be_pairs(self, values: FieldValues) -> bool:

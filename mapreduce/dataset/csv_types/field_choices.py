@@ -41,8 +41,8 @@ def inferred(
     if not (values := sampled.without(missing.of(name))):
         return unsampled(name)
     choice = readings.infer(values)
-    is_doubted = isinstance(choice, Unclear) and not choice.has_dates
-    if is_doubted and (settled := marks.settled(name, values)):
+    has_unclear_numbers = isinstance(choice, Unclear) and not choice.has_dates
+    if settled := marks.settled(name, values) if has_unclear_numbers else None:
         choice = readings.infer(values, settled)
     match choice:
         case Reading() if choice.is_number and marks.may_be_pairs(values):
@@ -52,7 +52,9 @@ def inferred(
             )
             return FieldType(name, source_types.UNCLEAR_NUMBERS, problem=problem)
         case Reading(kind, notation):
-            delimiters = "".join(sorted(values.delimiters)) if notation.name else ""
+            # In an output, nothing would show that the point in a settled 1.234 groups thousands.
+            keeps_text = notation.name and not (settled and values.has_sign("."))
+            delimiters = "".join(sorted(values.delimiters)) if keeps_text else ""
             zone = _placeholder(_some(values), kind.parse) if kind is strict_types.ZONED else ""
             is_date = notation in notations.OF_DATES
             separator = min(values.first()).lstrip(" 0123456789")[0] if is_date else ""
@@ -107,7 +109,7 @@ def declared(field: Declaration, sampled: FieldValues, kind: Any, marks: Decimal
     conversions = declared_types.regional_conversions(kind, examples)
     raise JobError(
         f"the field {name!r} is declared as {kind.__name__}, but its values, such as "
-        f"{examples[0]!r}, fit two readings: give read "
+        f"{examples[0]!r}, fit two readings: keep your other `types`, and give read "
         f"{remedies.advice(name, conversions, sampled.among(nulls - {''}))}"
     )
 

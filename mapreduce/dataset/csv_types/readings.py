@@ -151,9 +151,9 @@ def _in_notation(values: FieldValues, notation: Notation) -> Reading | None:
         texts = values.to_check(kind.parse, kind.grammar) if notation is PLAIN else values
         if all(kind.accepts(notation.to_plain(text) or "") for text in texts):
             reading = Reading(kind, notation)
-            # Without a minus or a fraction, a plus begins a phone number.
-            is_code = kind in SIGNED and not values.matching(rf"^ *-|[{reading.mark}]\d")
-            return None if is_code else reading
+            # Without a minus or a short fraction, a plus begins a phone number, as in +47.22334455.
+            of_amount = rf"^ *-|[{reading.mark}]\d{{1,6}}(?:\D|$)"
+            return None if kind in SIGNED and not values.matching(of_amount) else reading
     return None
 
 

@@ -42,7 +42,7 @@ class FieldType(msgspec.Struct, frozen=True, array_like=True):
     """The name of a `StrictType`, one of the kinds above, or "unsampled" before plan version 6."""
     notation: str = ""
     delimiters: str = ""
-    """For a regional notation, the delimiters of the sampled files."""
+    """The sampled files' delimiters, if a regional notation may be copied to such a file."""
     marks: tuple[str, ...] = ()
     problem: str = ""
     """For an unclear or unsampled field, the cause and the remedy."""

@@ -121,7 +121,7 @@ def job_of(
             key_sides=key_sides,
         )
         if delimiter and not isinstance(end, records.Pack):
-            copied_text.keep(steps, last, inferred.values(), delimiter, partition_by)
+            copied_text.keep(steps, last, lineage, inferred.values(), delimiter, partition_by)
         # Don't prune columns with reuse: editing a late operation would invalidate earlier tasks.
         if not any(map(options.get, _OF_REUSE)):
             pruning.prune(steps)

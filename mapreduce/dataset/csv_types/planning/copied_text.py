@@ -16,10 +16,12 @@ from mapreduce.dataset.base.operations import Call, Operation
 from mapreduce.dataset.csv_types import source_types
 from mapreduce.dataset.csv_types.conversion import FieldName
 from mapreduce.dataset.csv_types.inferred_types import Inferred
+from mapreduce.dataset.csv_types.notations import DECIMAL_COMMA
 from mapreduce.dataset.csv_types.planning.lineage import Lineage
 from mapreduce.dataset.csv_types.planning.type_guards import Guarded
 from mapreduce.dataset.csv_types.source_types import FieldType, SourceTypes
 from mapreduce.dataset.csv_types.spellings import MarkOwnStrings, Respell
+from mapreduce.dataset.csv_types.unclear_fields import RefuseUnclear
 from mapreduce.dataset.plan import pruning
 from mapreduce.dataset.plan.chains import Chain
 from mapreduce.dataset.plan.nodes import Apply, Join, Node, Shuffle, Source, Union, in_order
@@ -32,6 +34,7 @@ from mapreduce.dataset.verbs.keying import CountBy, KeyBy
 from mapreduce.dataset.verbs.rows import Select
 from mapreduce.dataset.verbs.summaries import Top
 from mapreduce.dataset.verbs.writers import Rows
+from mapreduce.engine.plan import plan_version
 
 _Place = Literal["items", "values", "output"]
 _PASS_ON_VALUES = Call, Awaited, Sample, SplitPart, KeyBy, RandomKeys
@@ -116,12 +119,13 @@ def _late_conversions(
 def keep(
     steps: Sequence[Step],
     last: Node,
+    lineage: Lineage,
     types: Collection[SourceTypes],
     delimiter: str,
     partition_by: Sequence[str],
 ) -> None:
     """Change the chains of a pipeline's steps, whose output has the given delimiter."""
-    plain = _written_as_values(in_order(last), types, delimiter)
+    plain = _written_as_values(in_order(last), lineage, types, delimiter)
     separators = {
         (field.name, field.notation): field.separator
         for of_source in types
@@ -178,18 +182,22 @@ def _difference(more: Wanted, fewer: Wanted) -> tuple[str, ...]:
 
 
 def _written_as_values(
-    nodes: Sequence[Node], types: Collection[SourceTypes], delimiter: str
+    nodes: Sequence[Node], lineage: Lineage, types: Collection[SourceTypes], delimiter: str
 ) -> set[FieldName]:
     """Return the fields that must not keep their text, even if they are only copied."""
     has_union = any(isinstance(node, Union) for node in nodes)
     # A join takes a row without a header for a pair, and compares its first field.
     has_join = any(isinstance(node, Join) for node in nodes)
+    # In a TSV file, decimal commas beside the job's own floats would be read back as pairs.
+    adds_floats = has_join or lineage.hidden or any(c.computed for c in lineage.columns.values())
+    avoids_commas = adds_floats and delimiter == "\t" and plan_version.current() >= 6
     names = set()
     for of_source in types:
         # A regional notation would be misread beside another delimiter, or another file's values.
         is_mixed = has_union or of_source.has_other_formats
         for field in of_source.fields:
             is_misread = field.notation and (is_mixed or field.delimiters != delimiter)
+            is_misread = is_misread or (avoids_commas and field.notation == DECIMAL_COMMA.name)
             if field.is_converted and (is_misread or (has_join and type(field.name) is int)):
                 names.add(field.name)
     return names
@@ -248,5 +256,5 @@ def _place_of_rows(operations: Sequence[Operation], at: int) -> _Place | None:
         return None
     if isinstance(operation, KeyBy | RandomKeys):
         return "values"
-    is_last = at == len(operations) - 2 and isinstance(operations[-1], Rows)
-    return "output" if is_last else "items"
+    following = [op for op in operations[at + 1 :] if not isinstance(op, RefuseUnclear)]
+    return "output" if len(following) == 1 and isinstance(following[0], Rows) else "items"

@@ -16,7 +16,7 @@ import msgspec
 
 from mapreduce.dataset.base.fields import Field, names_in
 from mapreduce.dataset.base.operations import Function, MakesKeys, Operation
-from mapreduce.dataset.csv_types import field_choices
+from mapreduce.dataset.csv_types import field_choices, remedies
 from mapreduce.dataset.csv_types.inferred_types import respelled_folder
 from mapreduce.dataset.csv_types.planning.lineage import Column, Lineage, Origins
 from mapreduce.dataset.csv_types.source_types import (
@@ -24,6 +24,7 @@ from mapreduce.dataset.csv_types.source_types import (
     UNCLEAR_NUMBERS,
     FieldType,
     SourceTypes,
+    declared_fields,
 )
 from mapreduce.dataset.csv_types.strict_types import BOOL, BY_NAME, DATE, INT, UNKNOWN
 from mapreduce.dataset.csv_types.unclear_fields import CheckedKey, RefuseUnclear, Suspect, Suspects
@@ -107,7 +108,7 @@ def _with_checks(operation: Operation, lineage: Lineage) -> list[Operation]:
     _check_codes(_grouped_by(operation, lineage), lineage)
     match operation:
         case KeyedPart(key=key):
-            _check_split(lineage.used_by(key))
+            _check_split(lineage.used_by(key), names_in(key))
         case KeyBy(method="sort", key=key) | Top(key=key):
             if _is_function(key):
                 return [replace(operation, key=_checked_key(label, key, lineage))]
@@ -209,23 +210,28 @@ def _grouped_by(operation: Operation, lineage: Lineage) -> Iterable[str]:
 
 
 def _check_codes(names: Iterable[str], lineage: Lineage) -> None:
-    for _, kind in (origin for name in names for origin in lineage.column(name).copied):
+    for source, kind in (origin for name in names for origin in lineage.column(name).copied):
         if kind.twins:
-            raise JobError(
+            message = (
                 f"the field {kind.name!r} was inferred as float, so {' and '.join(kind.twins)} "
                 f"would be one key: give read types={{{kind.name!r}: str}} to keep them apart, or "
                 f"types={{{kind.name!r}: float}} if they are equal"
             )
+            raise JobError(remedies.keeping(declared_fields(source), message))
 
 
-def _check_split(origins: Origins) -> None:
-    if converted := {o.type.name: BY_NAME[o.type.kind] for o in origins if o.is_unasked}:
+def _check_split(origins: Origins, key_names: Collection[str]) -> None:
+    # A function is unlikely to make its key from a field without values.
+    used = (o for o in origins if o.type.kind != UNKNOWN.name or o.type.name in key_names)
+    if converted := {o.type.name: BY_NAME[o.type.kind] for o in used if o.is_unasked}:
         entries = ", ".join(f"{name!r}: {kind.source}" for name, kind in converted.items())
-        raise JobError(
+        declared = [name for source, _ in origins for name in declared_fields(source)]
+        message = (
             "the key of split may depend on CSV fields whose types were inferred, so rows would "
             "move to other parts if new data changed a type: give read infer_types=False to split "
             f"by the strings, or declare types={{{entries}}}"
         )
+        raise JobError(remedies.keeping(declared, message))
 
 
 def _with_folders(

@@ -1,6 +1,7 @@
 """The rules that look beyond single values: at other fields, at proportions, and at spellings."""
 
 from collections import Counter
+from datetime import date
 
 import pyarrow
 import pytest
@@ -14,6 +15,8 @@ from mapreduce.errors import JobError
 from tests.mapreduce.dataset.csv_files import HERE, advice, text_of, write, write_columns
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("in_empty_folder")]
+
+SEMICOLONS = {"format": "csv:delimiter=semicolon"}
 
 
 def first_row(path="in.csv", **options):
@@ -37,7 +40,8 @@ def save(name, delimiter, cells):
         ("\t", ["9,5", "1.500", "1,500"], [9.5, "1.500", "1,500"]),
         (",", ["9,5", "1.500", "1,500"], ["9,5", 1.5, 1500]),
         (";", ["9,5", "9.5", "1.500"], [9.5, 9.5, "1.500"]),
-        ("\t", ["9.5", "10,20", "1,500", "1.500"], [9.5, "10,20", "1,500", 1.5]),
+        ("\t", ["9.5", "10,20", "1,500", "1.500"], [9.5, "10,20", "1,500", "1.500"]),
+        ("\t", ["1.1", "1.120,50", "1.500"], [1.1, "1.120,50", "1.500"]),
         ("\t", ["1.", "1.500"], [1.0, "1.500"]),
         (";", ["9,5", "10.100.200.100"], [9.5, "10.100.200.100"]),
     ],
@@ -85,6 +89,44 @@ def test_number_that_fits_both_marks_is_not_copied_among_commas(both_paths, prep
     Dataset.read("in.csv").map(lambda row: row | {"c1": 7}).write("replaced.csv", **HERE)
 
 
+def test_check_of_a_copy_with_commas_does_not_change_the_text_of_other_fields():
+    rows = Dataset.read(save("in.csv", ";", ["1.10", "12.000"]))
+    rows.map(lambda row: (row["c0"], "x")).write("out.csv", **HERE)
+    assert text_of("out.csv") == ["1.10,x"]
+
+
+@pytest.mark.parametrize("prepare", [lambda rows: rows, lambda rows: rows.sort("c0").map(dict)])
+def test_settled_thousands_are_not_read_back_as_fractions(both_paths, prepare):
+    rows = Dataset.read(save("in.csv", ";", ["9,5", "1.234", "1,759"]))
+    prepare(rows).write("out.csv", **SEMICOLONS, **HERE)
+    assert text_of("out.csv")[0].endswith(";1234;1,759")
+    assert first_row("out.csv", **SEMICOLONS) == [9.5, 1234, "1,759"]
+
+
+def test_fields_of_an_output_do_not_settle_each_other():
+    weights = Dataset.read(save("weights.csv", ",", ["1", "1.500"]))
+    prices = Dataset.read(write("prices.csv", "c0;price\n1;9,5\n"))
+    weights.join(prices, on="c0").write("out.csv", **SEMICOLONS, **HERE)
+    assert first_row("out.csv", **SEMICOLONS) == [1, "1.500", 9.5]
+    counts = Dataset.read(save("counts.csv", ";", ["1", "12.000"]))
+    counts.with_columns({"x": "c0 / 4"}).write("out.tsv", **HERE)
+    assert first_row("out.tsv") == [1, "12.000", 0.25]
+
+
+@pytest.mark.parametrize(
+    ("prepare", "line"),
+    [
+        (lambda rows: rows.filter(bool).sort("c0"), "1\t9,5"),
+        (lambda rows: rows.with_columns({"x": "c0 / 4"}), "1\t9.5\t0.25"),
+        (lambda rows: rows.map(lambda row: row | {"x": 0.25}), "1\t9.5\t0.25"),
+    ],
+)
+def test_decimal_commas_are_not_written_to_tsv_beside_computed_floats(prepare, line):
+    prepare(Dataset.read(save("in.tsv", "\t", ["1", "9,5"]))).write("out.tsv", **HERE)
+    assert text_of("out.tsv") == [line]
+    assert Dataset.read("out.tsv").sum("c1", **HERE) == 9.5
+
+
 # Fields without values ---------------------------------------------------------------------------
 
 
@@ -107,6 +149,14 @@ def test_later_values_of_a_field_without_sampled_values_keep_their_text(both_pat
     for name, copy in ("a.tsv", rows), ("b.tsv", rows.filter(bool).sort("id").map(dict)):
         copy.write(name, **HERE)
         assert text_of(name) == [f"1\t{cell}" for cell in cells]
+
+
+def test_field_without_values_prevents_a_split_only_if_the_key_names_it():
+    rows = Dataset.read(write("in.csv", "user,note\nann,\nbo,\n"))
+    parts = rows.split([0.5, 0.5], key=lambda row: row["user"])
+    assert sum(part.count(**HERE) for part in parts) == 2
+    with pytest.raises(JobError, match="the key of split"):
+        rows.split([0.5, 0.5], key="note")[0].count(**HERE)
 
 
 # Odd cells and plus signs ------------------------------------------------------------------------
@@ -153,6 +203,7 @@ def test_python_and_arrow_choose_the_same_reading(counts):
         (["+15000", "-3"], [15000, -3]),
         (["+15.000,20", "3"], [15000.2, 3.0]),
         (["+15000", "3"], ["+15000", "3"]),
+        (["+1.4806242590", "+47.22334455"], ["+1.4806242590", "+47.22334455"]),
         (["+-3", "-3"], ["+-3", "-3"]),
     ],
 )
@@ -191,3 +242,17 @@ def test_final_zeros_matter_only_for_keys_and_within_one_file():
     write("2.csv", "id,price\n1,3\n1,3.0\n1,3.5\n")
     write("3.csv", "id,price\n1,3.50\n")
     assert Dataset.read("2.csv", "3.csv").count_by("price").count(**HERE) == 2
+
+
+@pytest.mark.parametrize(
+    ("types", "prepare"),
+    [
+        ({}, lambda rows: rows.count_by("version")),
+        ({}, lambda rows: rows.split([0.5, 0.5], key="version")[0]),
+        ({"day": date}, lambda rows: rows),
+    ],
+)
+def test_advice_keeps_the_declared_types(types, prepare):
+    write_columns("in.csv", id="12", version=["3.1", "3.10"], day=["03/04/2024"] * 2)
+    with pytest.raises(JobError, match=r"keep your (other )?`types`"):
+        prepare(Dataset.read("in.csv", types={"id": str} | types)).count(**HERE)
