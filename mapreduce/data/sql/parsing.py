@@ -44,6 +44,7 @@ _BARE_SELECT = {
 }
 _EXTRACTIONS = ("struct_extract", "array_extract", "list_extract")
 _SEE_WIDTHS = "hash", "bit_count", "typeof", "pg_typeof", "~"
+_CONCATENATIONS = "concat", "concat_ws", "||"
 _ORDERS = re.compile(r"compare_((less|greater)than(orequalto)?|between)|least|greatest|[-+*/]")
 _STRING_TYPES = ("varchar", "text", "string")
 _CLEANINGS = ("operator_coalesce", "nullif", "trim", "replace")
@@ -82,7 +83,8 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
     ordering = (node for node in all_nodes if _ORDERS.fullmatch(_name(node)))
     ordered = (_bare_field(operand) for node in ordering for operand in _operands(node))
     subtractions = (_operands(node) for node in all_nodes if _name(node) == "-")
-    sizing = (n for n in all_nodes if _name(n) in _SEE_WIDTHS)
+    sizing = (inner for node in all_nodes if _name(node) in _SEE_WIDTHS for inner in nodes(node))
+    keeping_width = [n for n in sizing if not (_cast_target(n) or _name(n) in _CONCATENATIONS)]
     return Expression(
         text,
         paths,
@@ -98,7 +100,7 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
         null_rules=tuple(nulls.rules_of_fields(uses).items()),
         checks_durations=True,
         differences=tuple(tuple(_path(n, {}) or () for n in sides) for sides in subtractions),
-        sized=tuple(_uncast_fields([inner for node in sizing for inner in nodes(node)])),
+        sized=tuple(_uncast_fields(keeping_width)),
     )
 
 

@@ -31,17 +31,18 @@ def report(
             Sighting(
                 kinds=tuple(Seen(repr(name), kind) for kind in sorted(kinds)),
                 name=f"`{expression}`",
-                remedy=f"give the field one type first, as with with_columns({_cast(name, kinds)})",
+                remedy=f"give the field one type first, as with {_cast(name, kinds)}",
             ).add_to(context._engine.sightings, f"types of {subject}.{number}.{lower(name)}")
 
 
-def _cast(name: str, kinds: set[str]) -> dict[str, str]:
-    """Return a cast that loses no digit of decimals. Other tasks may have seen more places."""
+def _cast(name: str, kinds: set[str]) -> str:
+    """Return a cast that loses no digit of decimals. Other tasks may have seen other types."""
     is_exact = any(kind.startswith("decimal") for kind in kinds)
     is_whole = any(re.fullmatch(r"u?int\d+", kind) for kind in kinds)
     target = "decimal(38, 18)" if is_exact else "bigint" if is_whole else "double"
     quoted = name.replace('"', '""')
-    return {name: f'"{quoted}"::{target}'}
+    cast = {name: f'"{quoted}"::{target}'}
+    return f"with_columns({cast})" + (", or ::double if it has fractions" if is_whole else "")
 
 
 def _kind(type_name: str, is_only_compared: bool, is_sized: bool) -> str:

@@ -185,6 +185,21 @@ def test_sql_that_sees_the_width_of_integers_gets_one_width(expression, parquet)
         assert together.collect(runner="inline", task_per_file=True) == [first, second]
 
 
+@pytest.mark.parametrize("expression", ["hash(n::varchar)", "hash(concat(n, 'x'), n || 'x')"])
+def test_hash_of_a_string_does_not_see_the_width_of_integers(expression, parquet):
+    paths = [parquet(kind, n=pyarrow.array([-5], kind)) for kind in ("int32", "int64")]
+    rows = Dataset.union(*map(Dataset.read, paths)).with_columns({"m": expression})
+    first, second = rows.collect(runner="inline", task_per_file=True)
+    assert first == second
+
+
+@pytest.mark.parametrize("task_per_file", [False, True])
+def test_advice_for_hash_of_integers_and_doubles_does_not_round(task_per_file, parquet):
+    rows = Dataset.read(parquet("a", n=[1]), parquet("b", n=[1.5])).with_columns({"m": "hash(n)"})
+    with fails_if(True, "::double"):
+        rows.collect(runner="inline", task_per_file=task_per_file)
+
+
 def test_sql_accepts_integers_that_pandas_makes_floats_in_some_batches(parquet):
     rows = Dataset.read(parquet("a", n=[1, 2, None, 4]))
     batches = rows.map_batches(
