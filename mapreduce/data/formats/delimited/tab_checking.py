@@ -22,6 +22,8 @@ from mapreduce.data.slices import Reader, Slice
 MAX_SEARCH_BYTES = 64 << 20
 MAX_SEARCH_QUOTES = 100_000
 """How much of a file's beginning decides. Otherwise each task might read all of a huge file."""
+OLD_MAX_SEARCH_BYTES = 256 << 20
+"""How far a job below plan version 6 searches for a line that refutes a sign."""
 NEARBY_BYTES = 128 << 10
 """How far a quoted field may reach into the next slice."""
 
@@ -85,6 +87,8 @@ class TabFile:
             yield block
             quotes += block.data.count(b'"')
             is_far = block.position >= MAX_SEARCH_BYTES or quotes >= MAX_SEARCH_QUOTES
+            if evidence.predates_version_6 and evidence.sign:
+                is_far = block.position >= OLD_MAX_SEARCH_BYTES
             if evidence.has_stray_quote or is_far:
                 return
         self._has_searched_all = True

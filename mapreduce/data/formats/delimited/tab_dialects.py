@@ -21,6 +21,8 @@ _NEEDS_QUOTES = re.compile(rb'["\t\r\n,]|\A\Z')
 """Matches field content that a writer would quote. Spreadsheets quote commas even in TSV."""
 _NOT_LETTERS = bytes(code for code in range(128) if not chr(code).isalpha()) + b"Ee"
 """The bytes that are no sign of a word. E can occur in numbers."""
+_CONSTANT = re.compile(rb"(?<![^\t\n])(?:NA|NaN|-?Inf|TRUE|FALSE)(?![^\t\r\n])")
+"""Matches a field that R leaves bare although it quotes all words."""
 
 
 class Evidence:
@@ -30,6 +32,7 @@ class Evidence:
         self.has_stray_quote = False
         self.may_be_literal = False
         """Set by a caller that has its own reason to doubt the signs."""
+        self.predates_version_6 = False
         self.open_field = b""
         """The abridged beginning of a quoted field that continues in the next block."""
         self._has_header = has_header
@@ -48,7 +51,9 @@ class Evidence:
         if len(self._tab_counts) < (2 if b'"' in continued else 1):
             self._tab_counts.update(line.count(b"\t") for line in data.splitlines() if line)
         rest = _QUOTED_IN_LINE.sub(b"", continued)
-        self._has_bare_word = self._has_bare_word or bool(rest.translate(None, _NOT_LETTERS))
+        if not self._has_bare_word and rest.translate(None, _NOT_LETTERS):
+            bare = rest if self.predates_version_6 else _CONSTANT.sub(b"", rest)
+            self._has_bare_word = bool(bare.translate(None, _NOT_LETTERS))
         if b'"' not in rest and ("needed" in self._examples or len(rest) == len(continued)):
             return
         self.has_stray_quote |= b'"' in _QUOTED.sub(b"", continued)

@@ -47,6 +47,7 @@ _WRITTEN = {r"\\": "\\", r"\t": "\t", r"\n": "\n", r"\r": "\r"}
 _READ = {**_WRITTEN, r"\b": "\b", r"\f": "\f", r"\v": "\v"}
 _ESCAPE = re.compile(r"\\[tnrbfv\\]")
 _ESCAPE_OR_NONE = re.compile(rb"\\(?:[tnrbfv\\]|N(?<![^\t\n]\\N)(?![^\t\r\n]))")
+_NONE_FIELD = re.compile(rb"\\N(?<![^\t\n]\\N)(?![^\t\r\n])")
 _ESCAPE_OF = {character: text for text, character in _WRITTEN.items()}
 _ESCAPES = str.maketrans(_ESCAPE_OF)
 
@@ -79,6 +80,7 @@ class ReadTsv(ReadRows):
         if not (self.escapes or part.is_output):
             file = TabFile(part, reader, functools.partial(self._blocks_from, top=top))
             evidence = Evidence(has_header=self.header_line > 0)
+            evidence.predates_version_6 = part.predates_version_6
             evidence.may_be_literal = self.blank or is_named_like_output(part)
             doubts = self.escapes is None and not part.is_literal
             blocks = file.checked(blocks, evidence, lambda block: doubts and _escape_in(block))
@@ -91,7 +93,7 @@ class ReadTsv(ReadRows):
 
     def _without_escapes(self, block: TextBlock) -> TextBlock:
         """Return the block, or raise `BadRecord` if it contains what may be an escape."""
-        if type(block) is QuotedBlock or not (escape := _escape_in(block)):
+        if not (escape := _escape_in(block)):
             return block
         data = escape.string
         start = max(data.rfind(end, 0, escape.start()) for end in (b"\t", b"\n")) + 1
@@ -190,7 +192,9 @@ class WriteTsv(WriteRows):
 
 
 def _escape_in(block: TextBlock) -> re.Match[bytes] | None:
-    return _ESCAPE_OR_NONE.search(block.utf8()) if b"\\" in block.data else None
+    r"""Find what may be an escape. In a quoted file, only a bare field \N is suspected."""
+    pattern = _NONE_FIELD if type(block) is QuotedBlock else _ESCAPE_OR_NONE
+    return pattern.search(block.utf8()) if b"\\" in block.data else None
 
 
 def _unescaped(field: str) -> str | None:

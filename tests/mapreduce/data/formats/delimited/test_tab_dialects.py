@@ -139,6 +139,33 @@ def test_possible_escape_is_refused_with_both_readings(field, decoded):
     assert values(escaped, content) == [["a", decoded]]
 
 
+def test_possible_null_is_refused_in_a_quoted_file_too():
+    with pytest.raises(BadRecord, match="may begin an escape"):
+        read("tsv", b'1\t"Hello, world"\t1999\n2\tEmma\t\\N\n')
+    assert values("tsv", b'"a, b"\t"\\N"\tC:\\new\n') == [["a, b", r"\N", r"C:\new"]]
+
+
+def values_in_stored_job(content):
+    part = Slice("file", 0, len(content), predates_version_6=True)
+    batches = formats.reading("tsv").read(part, BytesReader(content))
+    return [row for batch in batches for _, row in batch.pairs]
+
+
+@pytest.mark.parametrize("constant", ["NA", "NaN", "-Inf", "TRUE", "FALSE"])
+def test_constants_of_r_are_no_words_except_in_stored_jobs(constant):
+    content = f'"Oslo"\t{constant}\r\n'.encode()
+    assert values("tsv", content) == [["Oslo", constant]]
+    assert values_in_stored_job(content) == [['"Oslo"', constant]]
+    assert values("tsv", content + b"1\tNATO\n")[0] == ['"Oslo"', constant]
+
+
+@pytest.mark.parametrize(("early", "late"), [('"a, b"', '5" nail'), ('"Emma"', "plain")])
+def test_stored_job_searches_further_for_a_refutation(early, late, monkeypatch):
+    monkeypatch.setattr(tab_checking, "MAX_SEARCH_QUOTES", 2)
+    lines = [early, *["1" * 999] * 1500, late]
+    assert values_in_stored_job("\n".join(lines).encode()) == [[line] for line in lines]
+
+
 def test_backslashes_that_begin_no_escape_need_no_option():
     assert values("tsv", rb"C:\dir\New" + b"\tend\\\n") == [[r"C:\dir\New", "end\\"]]
 
