@@ -70,7 +70,8 @@ def unpacked(
     hidden = []
     special = []  # members such as `__init__.py`, which begin with _ but are not hidden
     root = ""
-    extensions = set()
+    extensions: set[str] = set()
+    of_descriptions: set[str] = set()
     seen: set[int] = set()  # hashes of names, which take less memory than the names
     with _unpack_errors(path):
         for name, opened in _READERS[kind](content):
@@ -78,7 +79,8 @@ def unpacked(
                 hidden.append(inside)
                 root = "./" * name.startswith("./")  # fsspec keeps this prefix
                 continue
-            extensions.add(hidden_files.extension(inside))
+            is_description = checks_folders and hidden_files.is_description(inside)
+            (of_descriptions if is_description else extensions).add(hidden_files.extension(inside))
             if Path(inside).name.startswith("_"):
                 special.append(inside)
             if hash(inside) in seen and not is_literal:
@@ -88,6 +90,7 @@ def unpacked(
                 )
             seen.add(hash(inside))
             yield inside, _read(f"{path}/{inside}", opened) if callable(opened) else opened
+    extensions = extensions or of_descriptions
     if hidden and not extensions:
         raise BadRecord(
             f"everything in {path!r} is hidden, such as {hidden[-1]!r}: names that begin with . or "

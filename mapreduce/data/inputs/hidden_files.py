@@ -35,6 +35,10 @@ _OF_NOTES = frozenset(
 _WITHOUT = "[!_"
 """The start of a glob's last component by which the user leaves such files out."""
 _OWN_GLOB = "move them, or name the other files with globs whose last parts begin with [!_] or _"
+is_description = re.compile(
+    r"(?i)(?:\A|/)(?:(?:readme|license)(?:\.md|\.txt)?|datapackage\.json|thumbs\.db|desktop\.ini)\Z"
+).search
+"""Tests whether a path is that of a file, such as a README, that is skipped beside tables."""
 
 _noted: ContextVar[list[tuple[str, list[str]]]] = ContextVar("skipped files of listings")
 

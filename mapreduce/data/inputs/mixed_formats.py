@@ -5,22 +5,18 @@ archive that has both tables and other plain text is refused.
 """
 
 import posixpath
-import re
 from collections.abc import Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
 
 from mapreduce.data.codecs import archive_of, codec_of
 from mapreduce.data.formats.by_ending import format_of
 from mapreduce.data.formats.ranges import BlocksReader
+from mapreduce.data.inputs.hidden_files import is_description
 from mapreduce.data.inputs.naming import WILDCARDS
 from mapreduce.data.inputs.sources import InputFile
 from mapreduce.data.locations import file_name, is_url, links
 from mapreduce.data.slices import InputSpec, Reader, Slice
 from mapreduce.errors import JobError
-
-_is_description = re.compile(
-    r"(?i)(?:\A|/)(?:(?:readme|license)(?:\.md|\.txt)?|datapackage\.json|thumbs\.db|desktop\.ini)\Z"
-).search
 
 
 def _skips_descriptions(spec: InputSpec) -> bool:
@@ -28,12 +24,14 @@ def _skips_descriptions(spec: InputSpec) -> bool:
 
 
 def files_to_read(spec: InputSpec, files: Sequence[InputFile]) -> Sequence[InputFile]:
-    """Drop the descriptions from an input's listing, if it has tables."""
+    """Drop the descriptions from an input's listing, if it has tables, or else only archives."""
     if not _skips_descriptions(spec):
         return files
-    others = [file for file in files if not _is_description(file.name)]
-    is_mixed = len(others) < len(files) and any(format_of(file.path) != "text" for file in others)
-    return others if is_mixed else files
+    others = [file for file in files if not is_description(file.name)]
+    if len(others) in (0, len(files)):
+        return files
+    has_tables = any(format_of(file.path) != "text" for file in others)
+    return others if has_tables or all(archive_of(file_name(f.path)) for f in others) else files
 
 
 def members_to_read(
@@ -43,7 +41,7 @@ def members_to_read(
     held: list[tuple[Slice, Reader]] = []
     is_table = False
     for member, reader in members:
-        if member is not part and _skips_descriptions(spec) and _is_description(member.path):
+        if member is not part and _skips_descriptions(spec) and is_description(member.path):
             held.append((member, BlocksReader(iter(list(reader.read(member, 0, 0))))))
             continue
         is_table = member is not part and format_of(member.path) != "text"

@@ -150,10 +150,11 @@ def select(
     if selected or (is_empty_output and not pattern) or _matches_empty_output(pattern, names):
         left_out = sorted(set(names).difference(selected))
         data = [name for name in left_out if may_be_overlooked(name, parts)]
-        read = map(hidden_files.extension, selected)
-        data = hidden_files.without_notes(data, read)
+        read = selected
         if not _predates_version_6.get():
-            data += in_data_folders(left_out, map(hidden_files.extension, selected), parts)
+            read = [name for name in selected if not hidden_files.is_description(name)] or selected
+        data = hidden_files.without_notes(data, map(hidden_files.extension, read))
+        data += in_data_folders(left_out, map(hidden_files.extension, read), parts)
         hidden_files.note(pattern, data)
         return selected
     if hidden := next((n for n in names if _matches(n.split("/"), parts, fnmatchcase)), None):
@@ -198,19 +199,25 @@ def in_data_folders(
     ['_a/1.md']
     """
 
-    def fits(name: str, part: str) -> bool:
-        return (fnmatchcase if hidden_files.may_hold_data(name) else fits_unless_hidden)(name, part)
-
     def is_data(names: list[str]) -> bool:
         places = (at for at, name in enumerate(names) if hidden_files.may_hold_data(name))
         folders = ("".join(f"{name}/" for name in names[: at + n]) for at in places for n in (0, 1))
-        return outputs.isdisjoint(folders) and _matches(names, pattern, fits)
+        return outputs.isdisjoint(folders) and _matches(names, pattern, _fits_as_data_folder)
 
     outputs = {name.removesuffix(SUCCESS) for name in hidden if name.endswith(SUCCESS)}
     inside = [name for name in hidden if is_hidden(name) and not is_hidden(name.rpartition("/")[2])]
     extensions = set(read if inside else ()) - {""}
     alike = (name for name in inside if hidden_files.extension(name) in extensions)
     return [name for name in alike if is_data(name.split("/"))]
+
+
+def _fits_as_data_folder(name: str, part: str) -> bool:
+    return (fnmatchcase if may_be_data_folder(name) else fits_unless_hidden)(name, part)
+
+
+def may_match_data(pattern: str, folder: str) -> bool:
+    """Return whether a glob matches a folder, or would if folders such as `_posts` were visible."""
+    return _matches(folder.split("/"), for_fnmatch(pattern).split("/"), _fits_as_data_folder)
 
 
 def fits_as_data(name: str, part: str) -> bool:

@@ -12,7 +12,7 @@ import mapreduce.data.inputs.probes as probes
 from mapreduce.data import remote
 from mapreduce.data.inputs.delta_log import tables_among
 from mapreduce.data.inputs.local_walk import WalkedFile, files_below
-from mapreduce.data.inputs.naming import matches, may_name, reads_folders, select, split_glob
+from mapreduce.data.inputs.naming import may_match_data, may_name, reads_folders, select, split_glob
 from mapreduce.data.inputs.publishing import (
     between_commits,
     check_above,
@@ -173,7 +173,7 @@ def _entries_below(fs: FileSystem, folder: str, pattern: str) -> dict[str, Info]
             for subfolder in (info["name"].rstrip("/") for info in folders.values()):
                 if depth is None or level < depth:
                     yield from walk(subfolder, level + 1)
-                elif reads_folders() and matches(unquoted, _name_below(folder, subfolder)):
+                elif reads_folders() and may_match_data(unquoted, _name_below(folder, subfolder)):
                     yield from walk_whole(subfolder, level + 1)
 
     def walk_whole(path: str, level: int) -> Iterable[Info]:

@@ -179,3 +179,31 @@ def test_work_folders_are_skipped_and_so_are_all_hidden_folders_in_stored_jobs(
     assert read(packed(folder_with("in", *PAGES, *WORK), container)) == PAGES
     monkeypatch.setattr(plan_version, "LATEST", 5)
     assert read(packed(folder_with("in", *POSTS), container)) == PAGES
+
+
+@pytest.mark.parametrize("hidden", ["_posts/b.md", "_posts/2024/b.md", "blog/_old/b.md"])
+def test_glob_at_a_url_does_not_skip_a_hidden_folder_with_data(hidden, tmp_path):
+    memory = pytest.importorskip("fsspec").filesystem("memory")
+    site = f"memory://{tmp_path.name}"
+    memory.pipe({f"{site}/{name}": b"x" for name in ("a.md", hidden)})
+    try:
+        with pytest.raises(JobError, match=hidden):
+            read(f"{site}/*")
+        assert read(f"{site}/a*") == ["x"]
+    finally:
+        memory.rm(site, recursive=True)
+
+
+@pytest.mark.parametrize("container", ["", "zip"])
+def test_description_does_not_make_hidden_files_look_like_data(container):
+    folder_with("in", "README.md", "_docs/x.md", "datapackage.json", "_schema.json")
+    with pytest.raises(JobError, match="may be data"):
+        read(packed("in", container))
+    Path("in/a.csv").write_text("km\n1\n")
+    assert Dataset.read(packed("in", container)).collect(runner="inline") == [{"km": 1}]
+
+
+def test_description_beside_archives_is_skipped():
+    Path(folder_with("2024", "a.csv"), "a.csv").write_text("km\n1\n")
+    shutil.move(packed("2024", "zip"), folder_with("in", "README.md"))
+    assert Dataset.read("in").collect(runner="inline") == [{"km": 1}]
