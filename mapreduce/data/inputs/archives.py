@@ -62,8 +62,9 @@ def unpacked(
     for short suffixes such as .tgz. `has_url` says whether a chained URL can name the members.
 
     Raises `BadRecord` if the archive is corrupt or truncated, or contains only hidden files.
-    Without `is_literal`, it must not repeat a name, as after `tar --update`, or have hidden files
-    that look like data, nor such folders with `checks_folders`. An empty file is an empty archive.
+    Without `is_literal`, a repeated name (as after `tar --update`) is an error too, and so is a
+    hidden file that looks like data. `checks_folders` extends that check to hidden folders.
+    An empty file is an empty archive.
     """
     if codec := SHORT_TARS.get(Path(file_name(path).lower()).suffix):
         content = decompress(codec, content, path)

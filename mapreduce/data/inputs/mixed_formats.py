@@ -37,7 +37,7 @@ def files_to_read(spec: InputSpec, files: Sequence[InputFile]) -> Sequence[Input
 def members_to_read(
     spec: InputSpec, part: Slice, members: Iterable[tuple[Slice, Reader]]
 ) -> Iterator[tuple[Slice, Reader]]:
-    """Drop the descriptions from `files_of(part)`. The next other member decides about each."""
+    """Skip a description if the next data member, or else the last one, is a table."""
     held: list[tuple[Slice, Reader]] = []
     is_table = False
     for member, reader in members:

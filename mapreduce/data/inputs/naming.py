@@ -193,7 +193,8 @@ def in_data_folders(
 ) -> list[str]:
     """Return the files that are hidden only by folders such as `_posts`, and look like data.
 
-    `read` are the extensions that the job reads. A folder in or with a job's output is no data.
+    `read` are the extensions that the job reads. Folders that contain `_SUCCESS`, or are beside
+    it, are ignored.
 
     >>> in_data_folders(["_a/1.md", "_a/2.js", "_a/.3.md", "b/_SUCCESS", "b/_c/4.md"], [".md"])
     ['_a/1.md']

@@ -39,7 +39,7 @@ class Expression:
     """True to refuse durations with nanoseconds. Jobs stored before plan version 5 don't."""
     differences: tuple[tuple[Path, ...], ...] = ()
     """The operands of each subtraction, with () for an operand that is not a field."""
-    sized: tuple[str, ...] = ()
+    width_sensitive: tuple[str, ...] = ()
     """The fields whose width as integers may change the result, as in `hash(id)`."""
 
     @property

@@ -100,7 +100,7 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
         null_rules=tuple(nulls.rules_of_fields(uses).items()),
         checks_durations=True,
         differences=tuple(tuple(_path(n, {}) or () for n in sides) for sides in subtractions),
-        sized=tuple(_uncast_fields(keeping_width)),
+        width_sensitive=tuple(_uncast_fields(keeping_width)),
     )
 
 

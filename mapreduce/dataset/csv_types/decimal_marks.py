@@ -31,9 +31,9 @@ class DecimalMarks:
         usual = {";": ",", "\t": "."}.get("".join(self._delimiters))
         if not usual or values.is_from_jobs:
             return None
-        if any(not marks[usual] or all(marks.values()) for marks in self._shown):
+        if any(not marks[usual] or all(marks.values()) for marks in self._marks_by_file):
             return None  # a file shows the other mark
-        if not any(marks[usual] - {name} for marks in self._shown):
+        if not any(marks[usual] - {name} for marks in self._marks_by_file):
             return None
         if usual == ",":
             return DECIMAL_COMMA
@@ -43,10 +43,10 @@ class DecimalMarks:
         """Return whether a field of numbers has commas, in files with tabs that show both marks."""
         if self._delimiters != {"\t"} or not values.has_sign(","):
             return False
-        return all(any(marks[mark] for marks in self._shown) for mark in ".,")
+        return all(any(marks[mark] for marks in self._marks_by_file) for mark in ".,")
 
     @functools.cached_property
-    def _shown(self) -> list[dict[str, set[FieldName]]]:
+    def _marks_by_file(self) -> list[dict[str, set[FieldName]]]:
         """For each file that shows a mark, the fields that have fractions with each mark."""
         shown: dict[str, dict[str, set[FieldName]]] = defaultdict(lambda: {".": set(), ",": set()})
         for name, of_field in self._fields.items():
@@ -61,6 +61,6 @@ def _mark_of(values: FieldValues) -> str:
     reading = readings.infer(values) if values.matching(r"[.,]\d") else None
     if isinstance(reading, readings.Unclear):
         reading = reading.without_marks
-    if not (reading and reading.is_number and values.matching(rf"[{reading.mark}]\d")):
+    if not (reading and reading.is_number and values.matching(rf"[{reading.decimal_mark}]\d")):
         return ""
-    return reading.mark
+    return reading.decimal_mark

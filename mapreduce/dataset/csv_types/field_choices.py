@@ -35,17 +35,17 @@ _DIGITS = str.maketrans("123456789", "111111111")
 
 
 def inferred(
-    name: FieldName, sampled: FieldValues, missing: MissingValues, marks: DecimalMarks
+    name: FieldName, sampled: FieldValues, missing: MissingValues, decimal_marks: DecimalMarks
 ) -> FieldType:
     """Return the type of a field that `types=` does not name."""
     if not (values := sampled.without(missing.of(name))):
         return unsampled(name)
     choice = readings.infer(values)
     has_unclear_numbers = isinstance(choice, Unclear) and not choice.has_dates
-    if settled := marks.settled(name, values) if has_unclear_numbers else None:
+    if settled := decimal_marks.settled(name, values) if has_unclear_numbers else None:
         choice = readings.infer(values, settled)
     match choice:
-        case Reading() if choice.is_number and marks.may_be_pairs(values):
+        case Reading() if choice.is_number and decimal_marks.may_be_pairs(values):
             problem = (
                 "its commas may separate pairs, as other fields have decimal points: give read "
                 f"types={{{name!r}: float}} if it contains single numbers"
@@ -58,20 +58,22 @@ def inferred(
             zone = _placeholder(_some(values), kind.parse) if kind is strict_types.ZONED else ""
             is_date = notation in notations.OF_DATES
             separator = min(values.first()).lstrip(" 0123456789")[0] if is_date else ""
-            twins = _twins(values, choice.mark) if kind.source == "float" else ()
-            field = FieldType(name, kind.name, notation.name, delimiters, twins=twins)
+            equal = _equal_spellings(values, choice.decimal_mark) if kind.source == "float" else ()
+            field = FieldType(name, kind.name, notation.name, delimiters, equal_spellings=equal)
             return msgspec.structs.replace(field, placeholder=zone, separator=separator)
-        case Unclear(has_dates, nulls, reading):
+        case Unclear(has_dates, missing_markers, reading):
             unclear = source_types.UNCLEAR_DATES if has_dates else source_types.UNCLEAR_NUMBERS
             problem = _problem(name, sampled, choice, missing)
-            among_commas = dataclasses.replace(values.without(nulls), delimiters={","})
-            may_differ = values.delimiters != {","} and not (reading and reading.mark == ".")
-            differs = may_differ and isinstance(readings.infer(among_commas), Reading)
-            return FieldType(name, unclear, marks=nulls, problem=problem, needs_delimiter=differs)
+            field = FieldType(name, unclear, marks=missing_markers, problem=problem)
+            with_commas = dataclasses.replace(values.without(missing_markers), delimiters={","})
+            has_point = reading and reading.decimal_mark == "."
+            may_differ = values.delimiters != {","} and not has_point
+            differs = may_differ and isinstance(readings.infer(with_commas), Reading)
+            return msgspec.structs.replace(field, is_misread_with_commas=differs)
     return FieldType(name, source_types.STRING)
 
 
-def _twins(values: FieldValues, mark: str) -> tuple[str, ...]:
+def _equal_spellings(values: FieldValues, mark: str) -> tuple[str, ...]:
     """Return two fractions in one file that differ only in their final zeros, if there are any."""
     for of_file in values.by_file.values():
         padded = sorted(set(of_file.matching(rf"[{mark}]\d+0$")))
@@ -88,7 +90,9 @@ def unsampled(name: FieldName) -> FieldType:
     return FieldType(name, strict_types.UNKNOWN.name, problem=problem)
 
 
-def declared(field: Declaration, sampled: FieldValues, kind: Any, marks: DecimalMarks) -> FieldType:
+def declared(
+    field: Declaration, sampled: FieldValues, kind: Any, decimal_marks: DecimalMarks
+) -> FieldType:
     """Return the notation of a declared field. Raises `JobError` if its values fit two."""
     name, nulls, parse, *_ = field
     has_dates = kind in declared_types.DATE_TYPES
@@ -96,7 +100,7 @@ def declared(field: Declaration, sampled: FieldValues, kind: Any, marks: Decimal
         return FieldType(name, source_types.DECLARED)
     values = sampled.without(nulls)
     notation = readings.declared_notation(values, parse, has_dates=has_dates)
-    if notation := notation or (None if has_dates else marks.settled(name, values)):
+    if notation := notation or (None if has_dates else decimal_marks.settled(name, values)):
         parse = notations.parser(notation.name, parse)
         placeholder = ""
         if kind is Decimal:
@@ -152,7 +156,7 @@ def _problem(
     elif unclear.has_dates:
         conversions = remedies.of_dates(sorted(set(values))[:MAX_DATES])
     elif reading:
-        has_point = reading.mark == "."
+        has_point = reading.decimal_mark == "."
         conversions = remedies.of_numbers(examples, reading.type.source, has_point=has_point)
     else:
         conversions = remedies.of_numbers(examples, "float")

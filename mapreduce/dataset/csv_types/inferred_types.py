@@ -32,7 +32,7 @@ class Inferred(Operation):
     """Convert the fields that `types=` does not name. Rows of other formats pass unchanged."""
 
     types: Mapping[FieldName, str]
-    """The name of the `StrictType` for each field that is not a string."""
+    """The name of the `StrictType` for each converted field, including those without values."""
     declared: tuple[FieldName, ...]
     """The fields that `Typed` or the reader has converted already."""
     nulls: tuple[str, ...] | None
@@ -211,7 +211,7 @@ class Inferred(Operation):
             f"{kind.name} from a sample: give read {remedy}types={{{name!r}: str}} to keep the "
             "strings"
         )
-        return JobError(remedies.keeping(self.declared, message))
+        return JobError(remedies.with_reminder(self.declared, message))
 
 
 def _is_text(value: object) -> bool:

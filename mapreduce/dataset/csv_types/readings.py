@@ -50,8 +50,7 @@ class Reading(NamedTuple):
         return self.type.source in ("int", "float")
 
     @property
-    def mark(self) -> str:
-        """The decimal mark of numbers."""
+    def decimal_mark(self) -> str:
         return "," if self.notation is DECIMAL_COMMA else "."
 
 
@@ -79,6 +78,7 @@ def infer(values: FieldValues, settled: Notation | None = None) -> Reading | Unc
         return reading
     if (others := _other_cells(values)) is None:
         return None
+    # The most frequent strings without a digit are the marks. Ties are broken alphabetically.
     marks = sorted(sorted(filter(_MARK.fullmatch, others)), key=others.__getitem__)[-MAX_MARKS:]
     odd = sorted(others.keys() - marks)
     rest = values.without(others)
@@ -92,7 +92,9 @@ def infer(values: FieldValues, settled: Notation | None = None) -> Reading | Unc
     reading = _only_reading(rest, settled) if others else None
     if not (reading or all(map(_is_number_or_date, rest))):
         return None  # phone numbers
-    if (odd or not (reading or all(map(ANY_NUMBER.fullmatch, rest)))) and _is_sorted(rest, reading):
+    # Odd cells and unread dates are harmless if the strings sort like the values.
+    has_unread_dates = not (reading or all(map(ANY_NUMBER.fullmatch, rest)))
+    if (odd or has_unread_dates) and _sorts_like_strings(rest, reading):
         return None
     has_numbers = reading.is_number if reading else any(map(ANY_NUMBER.fullmatch, rest))
     return Unclear(not has_numbers, tuple(sorted(marks)), reading, tuple(odd))
@@ -117,7 +119,7 @@ def _other_cells(values: FieldValues) -> Counter[str] | None:
     return others
 
 
-def _is_sorted(values: FieldValues, reading: Reading | None) -> bool:
+def _sorts_like_strings(values: FieldValues, reading: Reading | None) -> bool:
     """Return whether numbers or dates have the same order as their strings."""
     texts = sorted(set(values))
     if reading:
@@ -152,7 +154,7 @@ def _in_notation(values: FieldValues, notation: Notation) -> Reading | None:
         if all(kind.accepts(notation.to_plain(text) or "") for text in texts):
             reading = Reading(kind, notation)
             # Without a minus or a short fraction, a plus begins a phone number, as in +47.22334455.
-            of_amount = rf"^ *-|[{reading.mark}]\d{{1,6}}(?:\D|$)"
+            of_amount = rf"^ *-|[{reading.decimal_mark}]\d{{1,6}}(?:\D|$)"
             return None if kind in SIGNED and not values.matching(of_amount) else reading
     return None
 

@@ -36,8 +36,8 @@ def advice(name: object, conversions: Iterable[Conversion], nulls: Sequence[str]
     return ", or ".join(choices) or f"a function for {name!r} in `types` that converts its values"
 
 
-def keeping(declared: object, message: str) -> str:
-    """Return a message whose advice does not replace the user's `types`, if there are any."""
+def with_reminder(declared: object, message: str) -> str:
+    """Add to a message's advice that the user must keep the `declared` types, if there are any."""
     return message.replace("give read", "keep your `types`, and give read") if declared else message
 
 

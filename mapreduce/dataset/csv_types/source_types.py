@@ -50,10 +50,10 @@ class FieldType(msgspec.Struct, frozen=True, array_like=True):
     """For times and decimals, the column's type; see `mapreduce.columns.placeholders`."""
     separator: str = ""
     """For a regional date, the character between its parts."""
-    twins: tuple[str, ...] = ()
+    equal_spellings: tuple[str, ...] = ()
     """For floats, two sampled strings such as 3.1 and 3.10, which may be different codes."""
-    needs_delimiter: bool = False
-    """For unclear numbers, True if their text would be read with other values among commas."""
+    is_misread_with_commas: bool = False
+    """For unclear numbers, True if their text would have other values in a file with commas."""
 
     @property
     def is_converted(self) -> bool:

@@ -103,7 +103,7 @@ def job_of(
     to_write = copied_text.converting_late(guarded) if delimiter else guarded.last
     lineage = guarded.lineages.get(guarded.last, Lineage())
     if delimiter == ",":
-        to_write = type_guards.before_commas(to_write, lineage)
+        to_write = type_guards.with_comma_check(to_write, lineage)
 
     def steps_to(node: Node, end: Operation, makes_files: bool) -> list[Step]:
         name = options["input_format"]

@@ -25,9 +25,9 @@ def report(
     for number, expression in enumerate(expressions):
         uses = dict(expression.uncast)
         for name in index.of(uses):
-            is_sized = lower(name) in expression.sized
+            sees_width = lower(name) in expression.width_sensitive
             types = known.certain_types(name)
-            kinds = {_kind(kind, uses[lower(name)], is_sized) for kind in types} - {""}
+            kinds = {_kind(kind, uses[lower(name)], sees_width) for kind in types} - {""}
             Sighting(
                 kinds=tuple(Seen(repr(name), kind) for kind in sorted(kinds)),
                 name=f"`{expression}`",
@@ -45,10 +45,10 @@ def _cast(name: str, kinds: set[str]) -> str:
     return f"with_columns({cast})" + (", or ::double if it has fractions" if is_whole else "")
 
 
-def _kind(type_name: str, is_only_compared: bool, is_sized: bool) -> str:
+def _kind(type_name: str, is_only_compared: bool, sees_width: bool) -> str:
     """Return the kind of a numeric type, or "" for any other type."""
     if type_name.startswith(("int", "uint")) or type_name == "double":
-        if is_sized:
+        if sees_width:
             return type_name
         return "integer or double" if is_only_compared else type_name.strip("u0123456789")
     if type_name.startswith("decimal"):

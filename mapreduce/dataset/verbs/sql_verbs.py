@@ -260,7 +260,7 @@ def _parse(text: str, values: Values | None) -> Expression:
         )
     expression = sql.parsing.parse(text, values or {})
     if plan_version.current() < 6:
-        expression = replace(expression, sized=())
+        expression = replace(expression, width_sensitive=())
     if plan_version.current() >= 5:
         return expression
     return replace(expression, comparisons=(), checks_durations=False)

@@ -25,6 +25,9 @@ samples its input, and thereby which part file receives a row.
 6. Times with nanoseconds are pandas objects instead of strings (`Slice.predates_version_6`).
    SQL that depends on the width of an integer gets one width for all files, or fails.
    A README is skipped beside tables, and so is an empty field at the end of every CSV row.
+   A CSV field without sampled values has an unknown type, and other fields settle a decimal mark.
+   A plus may be a sign. A few odd cells make a field unclear, and 3.1 beside 3.10 can't be a key.
+   Decimal commas are not copied to TSV beside computed fields. R's NA doesn't refute TSV quoting.
    In a glob, `[^_]` negates. A hidden folder that seems to hold data is an error.
 
 The version is a context variable because a job file may call `Dataset.to_job` itself.

@@ -71,7 +71,7 @@ def form_of(chunks: Iterable[Any], rules: times.TimeRules) -> Form:
     """Return the first form that represents all times in a column exactly."""
     leaves = [leaf for chunk in chunks for leaf in times_in(chunk)]
     forms: list[Form] = ["pandas"] if rules.in_pandas else ["python", "pandas"]
-    for form in forms[:1] if rules.are_old else forms:
+    for form in forms[:1] if rules.predates_version_6 else forms:
         if all(is_exact(leaf, form) for leaf in leaves):
             return form
     return "text"

@@ -258,7 +258,7 @@ def _copy(column: Any) -> Any:
 
 def _objects(name: str, column: Any, times: TimeRules) -> Any:
     form = columns.form_of([column], times)
-    if form == "text" and not times.are_old:
+    if form == "text" and not times.predates_version_6:
         raise unrepresentable_time(name)
     return import_module("numpy").fromiter(columns.values(column, form), object, len(column))
 

@@ -33,7 +33,7 @@ class TimeRules(NamedTuple):
 
     in_pandas: bool = False
     """True if all timestamps and durations become pandas objects, as with times="pandas"."""
-    are_old: bool = False
+    predates_version_6: bool = False
     """True below plan version 6, where nanoseconds become strings unless `in_pandas` is set."""
 
 

@@ -119,7 +119,7 @@ def is_data(first: Row, below: Sequence[Row]) -> bool:
     return all(_is_number(cell) and _signs([cell]) <= _signs(column) for cell, column in columns)
 
 
-def has_further_field(table: Sequence[Row]) -> bool:
+def has_trailing_delimiter(table: Sequence[Row]) -> bool:
     """Return whether each row below the header has one more field than it, which is empty."""
     shapes = {(len(row), row[-1].strip()) for row in table[1:] if len(row) > 1 or _filled(row)}
     return bool(table) and shapes == {(len(table[0]) + 1, "")}
@@ -184,7 +184,7 @@ class Reading(NamedTuple):
     @property
     def fit(self) -> float:
         """The fraction of data rows that have as many fields as the header."""
-        if has_further_field(self.rows[self.header.row :]):
+        if has_trailing_delimiter(self.rows[self.header.row :]):
             return 1
         below = [row for row in self.rows[self.header.row + 1 :] if len(row) > 1 or _filled(row)]
         return statistics.fmean([len(row) == len(self.names) for row in below] or [1])

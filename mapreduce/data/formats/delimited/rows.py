@@ -40,7 +40,7 @@ from mapreduce.data.formats.delimited.headers import (
     Header,
     Row,
     find_header,
-    has_further_field,
+    has_trailing_delimiter,
     is_data,
     row_below_title,
 )
@@ -251,7 +251,7 @@ class ReadRows(LineFormat):
             blocks = _with_header_apart(blocks)
         for piece in whole_rows.cut(blocks, self.end_of_rows):
             if isinstance(piece, TextBlock):
-                chosen = read_names() if top.names and not top.has_further_field else None
+                chosen = read_names() if top.names and not top.has_trailing_delimiter else None
                 if chosen is not None and (table := self.parse_block(piece, top.names, chosen)):
                     yield TableBatch(table, functools.partial(self._positions, piece, len(table)))
                     continue
@@ -318,7 +318,7 @@ class ReadRows(LineFormat):
         for rows, positions in batches:
             if skips_empty_rows:
                 rows, positions = _not_empty(rows, positions)
-            if top.has_further_field:
+            if top.has_trailing_delimiter:
                 rows = [row[:-1] if len(row) > 1 and row[-1] == "" else row for row in rows]
             if self.header and not _all_fit(rows, top.names):
                 if not (self.keeps_blanks and self.pad):
@@ -410,7 +410,9 @@ class ReadRows(LineFormat):
             if self.pad:
                 detected.check_padding(part, rows)
             table = [top.names, *rows] if top.names else rows
-            top.has_further_field = has_further_field(table) and not part.predates_version_6
+            top.has_trailing_delimiter = (
+                has_trailing_delimiter(table) and not part.predates_version_6
+            )
         return detected, top
 
     def as_written(self) -> Self:
@@ -575,7 +577,7 @@ class _Top:
     """The byte offset of the header, or of the first row if there is no header."""
     names: Row = field(default_factory=list)
     """The column names. Unless the user gave them, this is empty until the header is read."""
-    has_further_field: bool = False
+    has_trailing_delimiter: bool = False
 
 
 def is_named_like_output(part: Slice) -> bool:

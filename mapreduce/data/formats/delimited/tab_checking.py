@@ -7,7 +7,6 @@ Lines without quotes are the same in both dialects. So a task decides at its fir
 import io
 import itertools
 import re
-from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -51,15 +50,18 @@ class TabFile:
         self._has_searched_all = False
 
     def checked(
-        self, blocks: Iterator[TextBlock], evidence: Evidence, matters: Callable[[TextBlock], Any]
+        self,
+        blocks: Iterator[TextBlock],
+        evidence: Evidence,
+        needs_dialect: Callable[[TextBlock], Any],
     ) -> Iterator[TextBlock]:
-        """Yield the slice's rows. `matters` finds blocks without quotes that need the dialect."""
+        """Yield the slice's rows. `needs_dialect` is asked about blocks without quotes."""
         nearby = b""
         for number, first in enumerate(blocks):
             if self._part.start and not number:  # the slice may begin inside a quoted field
                 nearby = first.data
                 nearby += self._after(first) if len(nearby) < NEARBY_BYTES else b""
-            if b'"' in nearby or b'"' in first.data or matters(first):
+            if b'"' in nearby or b'"' in first.data or needs_dialect(first):
                 break
             if not self._part.splittable:
                 evidence.add(first.data)
@@ -69,14 +71,15 @@ class TabFile:
         blocks = itertools.chain([first], blocks)
         if self._part.splittable:
             content = BlocksReader(bytes_after(self._part, self._reader, 0))
-            deque(self._search(self._lines_of(whole_file(self._part.path), content), evidence), 0)
+            for _ in self._search(self._lines_of(whole_file(self._part.path), content), evidence):
+                pass  # only the evidence is needed
         else:
             blocks = itertools.chain(list(self._search(blocks, evidence)), blocks)
         evidence.open_field = b""
         if evidence.sign or not (evidence.has_stray_quote or self._has_searched_all):
             is_cut = evidence.sign and _begins_in_quotes(nearby)
             start = first.position + (_end_of_row(nearby) if is_cut else 0)
-            blocks = self._inspected(blocks, start, evidence)
+            blocks = self._rows_in_dialect(blocks, start, evidence)
         yield from blocks
 
     def _search(self, blocks: Iterator[TextBlock], evidence: Evidence) -> Iterator[TextBlock]:
@@ -93,24 +96,24 @@ class TabFile:
                 return
         self._has_searched_all = True
 
-    def _inspected(
+    def _rows_in_dialect(
         self, blocks: Iterator[TextBlock], start: int, evidence: Evidence
     ) -> Iterator[TextBlock]:
         """Yield the rows that begin from the offset `start` on, while they fit the `evidence`."""
         sign = evidence.sign
 
-        def inspected(block: TextBlock) -> TextBlock:
+        def in_dialect(block: TextBlock) -> TextBlock:
             evidence.add(block.data)
             if evidence.is_doubtful if sign else evidence.sign:
                 raise OtherDialect(sign or evidence.sign)
             return QuotedBlock(*block) if sign else block
 
         for block in blocks:
-            yield inspected(slice_block(block, max(0, start - block.position)))
+            yield in_dialect(slice_block(block, max(0, start - block.position)))
         if evidence.open_field:
             after = self._after(block)
             end = block.position + len(block.data)
-            rest = inspected(block._replace(position=end, data=after[: _end_of_row(after)]))
+            rest = in_dialect(block._replace(position=end, data=after[: _end_of_row(after)]))
             if sign and evidence.open_field:
                 raise OtherDialect(sign)
             yield from [rest] if sign else []

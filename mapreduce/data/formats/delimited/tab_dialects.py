@@ -40,7 +40,8 @@ class Evidence:
         self._has_bare_word = False
         self._tab_counts: set[int] = set()
         self._examples: dict[str, bytes] = {}
-        """The first quoted field of each kind."""
+        """The first quoted field of each kind: "rows" contains a newline and a tab, "lines" only a
+        newline, "needed" matches `_NEEDS_QUOTES`, and "word" is any other field."""
 
     def add(self, data: bytes) -> None:
         """Inspect the next lines."""
@@ -73,9 +74,12 @@ class Evidence:
         """The reason to take the lines so far for quoted, or ""."""
         if self._has_quoted_header:
             return "the names in its header are in quotes"
+        kinds = ["needed", "lines"]
         # Stray quotes in different rows of a grid, as in a word count, can look like one field.
-        kinds = ["needed", "lines"] + ["rows"] * (len(self._tab_counts) > 1)
-        kinds += ["word"] * (not self._has_bare_word)
+        if len(self._tab_counts) > 1:
+            kinds.append("rows")
+        if not self._has_bare_word:
+            kinds.append("word")
         field = next(filter(None, map(self._examples.get, kinds)), b"")
         text = shown(field.decode(errors="replace"))
         return f"the field {text} is in quotes" if field and not self.has_stray_quote else ""

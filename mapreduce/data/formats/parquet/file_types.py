@@ -27,12 +27,12 @@ class FileTypes:
         self.of_tables = ColumnTypes([Hint(in_utc=hint.in_utc)])
         """The known types to send with Arrow tables: only what their schema does not show."""
 
-    def known(self, batch: Any = None, texts: Collection[str] = ()) -> ColumnTypes:
-        """Return the known types, with a batch's category orders and its time strings `texts`."""
+    def known(self, batch: Any = None, string_columns: Collection[str] = ()) -> ColumnTypes:
+        """Return the known types, with a batch's category orders and its times that are strings."""
         own = {} if batch is None else categories.listings_in(batch)
-        if not own and not texts:
+        if not own and not string_columns:
             return self._types
-        strings = hinted_columns(self._hint, texts)
+        strings = hinted_columns(self._hint, string_columns)
         hint = replace(self._hint, texts=strings, orders={**self._hint.orders, **own})
         return replace(self._types, hints=[hint])
 

@@ -91,7 +91,9 @@ class ReadParquet(ReadFormat):
         if self.times != "text":
             check_zones(part.path, file, selection.stored)
         with explained(part):
-            texts = text_columns(file, self.times, selection.stored, part.predates_version_6)
+            string_columns = text_columns(
+                file, self.times, selection.stored, part.predates_version_6
+            )
         as_tables = wanted.as_tables and not self.pairs
         decode = None
         if as_tables and wanted.encoded:
@@ -103,9 +105,9 @@ class ReadParquet(ReadFormat):
             wanted = wanted._replace(encoded=tuple(keys))
         for rows, batch in _batches(file, part, selection, as_tables=as_tables, decode=decode):
             if as_tables:
-                yield from self._items(part, batch, types, texts, rows, wanted)
+                yield from self._items(part, batch, types, string_columns, rows, wanted)
             else:
-                yield self._records(part, batch, types, texts, rows)
+                yield self._records(part, batch, types, string_columns, rows)
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[Batch]:
         """Read a slice as Arrow tables, limited to the option `columns` if that is set."""
@@ -183,33 +185,44 @@ class ReadParquet(ReadFormat):
             return file, selection._replace(in_utc=in_utc(file)), open_file
 
     def _items(
-        self, part: Slice, batch: Any, types: Any, texts: set[str], rows: range, wanted: Wanted
+        self,
+        part: Slice,
+        batch: Any,
+        types: Any,
+        string_columns: set[str],
+        rows: range,
+        wanted: Wanted,
     ) -> Iterator[Batch]:
         """Convert a record batch to one `ItemBatch` if possible, or else to batches of rows."""
         from mapreduce.data.formats.arrow.table_sizes import object_bytes
 
         try:
-            if texts:
-                raise NeedsRows(f"the column {min(texts)!r} has times that become strings")
+            if string_columns:
+                raise NeedsRows(f"the column {min(string_columns)!r} has times that become strings")
             in_pandas = self.times == "pandas"
             table = columnar.arrays.rows_in(batch, in_pandas=in_pandas, encoded=wanted.encoded)
         except NeedsRows as reason:
             wanted.note(reason.args)
             size = min(BATCH_ROWS, fitting(len(rows), object_bytes(batch)))
             slices = (slice(start, start + size) for start in range(0, len(rows), size))
-            return (self._records(part, batch[some], types, texts, rows[some]) for some in slices)
+            return (
+                self._records(part, batch[some], types, string_columns, rows[some])
+                for some in slices
+            )
         items = ItemBatch(table.with_layout((Same(None), table.layout)), rows.__iter__)
         return iter([items.with_types(types.known(batch))])
 
-    def _records(self, part: Slice, batch: Any, types: Any, texts: set[str], rows: range) -> Batch:
-        """Convert a record batch to rows. The times in the columns `texts` become strings."""
+    def _records(
+        self, part: Slice, batch: Any, types: Any, string_columns: set[str], rows: range
+    ) -> Batch:
+        """Convert a record batch to rows. The times in `string_columns` become strings."""
         from mapreduce.data.formats.arrow.columns import form_of, values
 
         try:
             names = batch.schema.names
             rules = TimeRules(self.times == "pandas")
             forms = [
-                "text" if name in texts else form_of([column], rules)
+                "text" if name in string_columns else form_of([column], rules)
                 for name, column in zip(names, batch.columns)
             ]
             known = types.known(batch, [name for name, f in zip(names, forms) if f == "text"])

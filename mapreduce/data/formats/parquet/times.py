@@ -22,14 +22,16 @@ class _Leaf(NamedTuple):
     is_int96: bool
 
 
-def text_columns(file: Any, times: str, chosen: Sequence[str] | None, is_old: bool) -> set[str]:
+def text_columns(
+    file: Any, times: str, chosen: Sequence[str] | None, predates_version_6: bool
+) -> set[str]:
     """Return which of the `chosen` columns (None for all) are strings throughout the file.
 
-    Below plan version 6 (`is_old`), one value that needs a string decides for its whole column.
+    Below plan version 6, one value that needs a string decides for its whole column.
     """
     if times == "text":
         return {leaf.column for leaf in _leaves(file, chosen)}
-    leaves = _leaves(file, chosen) if is_old else []
+    leaves = _leaves(file, chosen) if predates_version_6 else []
     is_exact = functools.partial(columns.is_exact, form="pandas" if times == "pandas" else "python")
     groups = range(file.num_row_groups)
     return {name for group in groups for name in _failing(is_exact, file, group, leaves)}

@@ -59,7 +59,9 @@ def infer(
     if no source has types to infer.
     """
     applied = (op for node in in_order(last) if isinstance(node, Apply) for op in node.operations)
-    sees_widths = any(e.sized for op in applied if isinstance(op, UsesSql) for e in op.expressions)
+    sees_widths = any(
+        e.width_sensitive for op in applied if isinstance(op, UsesSql) for e in op.expressions
+    )
     by_number = {}
     for number, source in enumerate(_inferring_sources(last, input_format)):
         of_source = list(_csv_inputs(source, input_format, job_inputs))
@@ -145,7 +147,9 @@ def _field_types(
             yield field_choices.declared(typed.declaration(key), sampled, typed.types[key], marks)
         elif name in values:
             kind = field_choices.inferred(name, values[name], source.nulls, marks)
-            yield msgspec.structs.replace(kind, problem=remedies.keeping(typed.types, kind.problem))
+            yield msgspec.structs.replace(
+                kind, problem=remedies.with_reminder(typed.types, kind.problem)
+            )
         else:
             yield FieldType(name, PARTITION)
 

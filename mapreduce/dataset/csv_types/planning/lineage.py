@@ -31,7 +31,7 @@ class Origin(NamedTuple):
     type: FieldType
 
     @property
-    def is_unasked(self) -> bool:
+    def is_converted_implicitly(self) -> bool:
         """True if the field is converted, although the user may expect its text."""
         is_default = self.source.infer_types is None
         return self.type.is_converted and (is_default or bool(self.type.notation))
@@ -74,7 +74,7 @@ class Lineage:
     def of_source(cls, source: Source, types: SourceTypes) -> "Lineage":
         def column(kind: FieldType) -> Column:
             origin = Origin(source, kind)
-            is_traced = origin.is_unasked or kind.problem or kind.twins
+            is_traced = origin.is_converted_implicitly or kind.problem or kind.equal_spellings
             return Column((origin,) if is_traced else (), (), not types.has_other_formats)
 
         columns = {kind.name: column(kind) for kind in types.fields}

@@ -2,7 +2,7 @@
 
 - An operation that orders or adds an unclear field is given a check of its keys.
 - Unclear numbers are not copied to a file with commas, in which they would seem clear.
-- Floats that may be codes, such as 3.1 and 3.10, are no keys of groups or joins.
+- Floats that may be codes, such as 3.1 and 3.10, can't be used as keys of groups or joins.
 - A keyed `split` is refused if its key depends on an inferred type.
 - A field that names partition folders must keep its spelling.
 """
@@ -133,12 +133,12 @@ def _with_checks(operation: Operation, lineage: Lineage) -> list[Operation]:
     return [operation]
 
 
-def before_commas(last: Node, lineage: Lineage) -> Node:
+def with_comma_check(last: Node, lineage: Lineage) -> Node:
     """Return the pipeline with the check that an output with commas needs, if any."""
     suspects = {
         name: tuple(_suspect(kind, is_copy=True) for kind in kinds)
         for name, column in lineage.columns.items()
-        if (kinds := [kind for _, kind in column.copied if kind.needs_delimiter])
+        if (kinds := [kind for _, kind in column.copied if kind.is_misread_with_commas])
     }
     return Apply((last,), (RefuseUnclear("write", suspects, True),)) if suspects else last
 
@@ -211,19 +211,20 @@ def _grouped_by(operation: Operation, lineage: Lineage) -> Iterable[str]:
 
 def _check_codes(names: Iterable[str], lineage: Lineage) -> None:
     for source, kind in (origin for name in names for origin in lineage.column(name).copied):
-        if kind.twins:
+        if kind.equal_spellings:
+            spellings = " and ".join(kind.equal_spellings)
             message = (
-                f"the field {kind.name!r} was inferred as float, so {' and '.join(kind.twins)} "
+                f"the field {kind.name!r} was inferred as float, so {spellings} "
                 f"would be one key: give read types={{{kind.name!r}: str}} to keep them apart, or "
                 f"types={{{kind.name!r}: float}} if they are equal"
             )
-            raise JobError(remedies.keeping(declared_fields(source), message))
+            raise JobError(remedies.with_reminder(declared_fields(source), message))
 
 
 def _check_split(origins: Origins, key_names: Collection[str]) -> None:
     # A function is unlikely to make its key from a field without values.
     used = (o for o in origins if o.type.kind != UNKNOWN.name or o.type.name in key_names)
-    if converted := {o.type.name: BY_NAME[o.type.kind] for o in used if o.is_unasked}:
+    if converted := {o.type.name: BY_NAME[o.type.kind] for o in used if o.is_converted_implicitly}:
         entries = ", ".join(f"{name!r}: {kind.source}" for name, kind in converted.items())
         declared = [name for source, _ in origins for name in declared_fields(source)]
         message = (
@@ -231,7 +232,7 @@ def _check_split(origins: Origins, key_names: Collection[str]) -> None:
             "move to other parts if new data changed a type: give read infer_types=False to split "
             f"by the strings, or declare types={{{entries}}}"
         )
-        raise JobError(remedies.keeping(declared, message))
+        raise JobError(remedies.with_reminder(declared, message))
 
 
 def _with_folders(
@@ -240,7 +241,7 @@ def _with_folders(
     """Make the sources check the spelling of the fields that name partition folders."""
     types = dict(types)
     origins = (origin for name in partition_by for origin in lineage.column(name).copied)
-    for source, kind in (origin for origin in origins if origin.is_unasked):
+    for source, kind in (origin for origin in origins if origin.is_converted_implicitly):
         if source in types:
             in_folders = (*types[source].in_folders, kind.name)
             types[source] = msgspec.structs.replace(types[source], in_folders=in_folders)
