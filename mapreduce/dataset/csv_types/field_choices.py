@@ -52,8 +52,9 @@ def inferred(
             )
             return FieldType(name, source_types.UNCLEAR_NUMBERS, problem=problem)
         case Reading(kind, notation):
-            # In an output, nothing would show that the point in a settled 1.234 groups thousands.
-            keeps_text = notation.name and not (settled and values.has_sign("."))
+            # An output might not show that the point in a copied 1.234 groups thousands.
+            may_be_misread = settled or kind.source == "int"
+            keeps_text = notation.name and not (may_be_misread and values.has_sign("."))
             delimiters = "".join(sorted(values.delimiters)) if keeps_text else ""
             zone = _placeholder(_some(values), kind.parse) if kind is strict_types.ZONED else ""
             is_date = notation in notations.OF_DATES

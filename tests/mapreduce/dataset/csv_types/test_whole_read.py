@@ -103,6 +103,12 @@ def test_settled_thousands_are_not_read_back_as_fractions(both_paths, prepare):
     assert first_row("out.csv", **SEMICOLONS) == [9.5, 1234, "1,759"]
 
 
+def test_thousands_are_read_back_without_the_millions_that_showed_their_notation():
+    towns = Dataset.read(write("in.csv", "id;people\n1;1.234\n2;1.234.567\n"))
+    towns.filter("id = 1").write("out.csv", **SEMICOLONS, **HERE)
+    assert first_row("out.csv") == [1, 1234]
+
+
 def test_fields_of_an_output_do_not_settle_each_other():
     weights = Dataset.read(save("weights.csv", ",", ["1", "1.500"]))
     prices = Dataset.read(write("prices.csv", "c0;price\n1;9,5\n"))
