@@ -23,7 +23,7 @@ from mapreduce.data.outputs import Part, is_main, partition_checks
 from mapreduce.engine.plan import plan_version
 from mapreduce.engine.plan.notes import LOSS, Note
 from mapreduce.engine.plan.reject_limit import rejects_in
-from mapreduce.engine.runs import requests, schemas
+from mapreduce.engine.runs import requests, schemas, tables
 from mapreduce.engine.runs.procedures import Procedure, Steps
 from mapreduce.engine.runs.requests import Commit, Conclusion, Decision
 from mapreduce.engine.runs.run import End, Run, digests_of
@@ -112,7 +112,7 @@ class Committer:
                 self._end_run(End(JobState.FAILED, str(error)))
                 raise
             yield from self._check_losses(parts)
-            record = self._partition_record(parts)
+            record = self._partition_record(parts) | tables.delimiter_record(run.spec)
             rewritten = b""
             if run.writes_files:
                 yield from requests.CheckNames([part.name for part in parts])

@@ -78,10 +78,13 @@ def lacking(table: str, old: Collection[str], new: Collection[str]) -> Iterator[
         yield text
 
 
-def misaligned(table: str, old: str, new: str, form: Any, *, may_lack: bool) -> Iterator[str]:
+def check_first_lines(
+    table: str, old: str, new: str, form: Any, *, may_lack: bool, may_guess: bool
+) -> Iterator[str]:
     """Yield a warning if new CSV or TSV files have their columns in another order than the table.
 
-    Raises `JobError` if they have another delimiter, or a header without any of the table's names.
+    Raises `JobError` if their header has none of the table's names. With `may_guess`, it also
+    raises if the table seems to have another delimiter.
 
     `old` and `new` are the first lines of an existing and a new file, and `form` is the output
     format. The column order of dict rows is not compared, because they are reordered later.
@@ -89,20 +92,24 @@ def misaligned(table: str, old: str, new: str, form: Any, *, may_lack: bool) -> 
     """
     delimiter = form.reads_back().separator
     is_fixed = form.has_header and not form.dicts
-    old_fields, new_fields = (next(csv.reader([line], delimiter=delimiter)) for line in (old, new))
-    unlike = f"and an older one begins with {shown(old)}"
+    quote = None if form.suffix == ".tsv" else '"'
+    old_fields, new_fields = (
+        next(csv.reader([line], delimiter=delimiter, quotechar=quote)) for line in (old, new)
+    )
     remedy = "give the format the table's header and delimiter, with new columns last"
-    has_other_delimiter = len(old_fields) == 1 < len(new_fields) and old_fields[0] not in new_fields
+    is_unsplit = len(old_fields) == 1 < len(new_fields) and old_fields[0] not in new_fields
+    is_whole_row = old.count('"') % 2 == 0  # a quoted field may continue on the next line
     is_unrelated = form.has_header and old_fields and set(old_fields).isdisjoint(new_fields)
-    if is_unrelated or (has_other_delimiter and re.search(r"[^\w.-]", old_fields[0])):
+    if is_unrelated or (may_guess and is_unsplit and is_whole_row and re.search(r"[^\w.-]", old)):
         raise JobError(
-            f"the new files of the table {table} would begin with {shown(new)}, {unlike}: "
-            f"{remedy}, or name another output"
+            f"the new files of the table {table} would begin with {shown(new)}, and an older one "
+            f"begins with {shown(old)}: {remedy}, or name another output"
         )
     if is_fixed and any(a != b for a, b in zip(old_fields, new_fields)):
         yield (
-            f"the new files of the table {table} have the header {shown(new)}, {unlike}, so "
-            f"programs that read all files alike mix up the columns: {remedy}"
+            f"the new files of the table {table} have the header {shown(new)}, and an older one "
+            f"begins with {shown(old)}, so programs that read all files alike mix up the columns: "
+            f"{remedy}"
         )
     elif is_fixed and not may_lack:
         yield from lacking(table, old_fields, new_fields)

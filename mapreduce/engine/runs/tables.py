@@ -13,6 +13,7 @@ from typing import Any
 from dynamo.store import Store
 from mapreduce.data import codecs, formats
 from mapreduce.data.formats import hive
+from mapreduce.data.formats.separators import delimiter_name
 from mapreduce.data.outputs import Output, Part, holds_output, is_main
 from mapreduce.data.outputs.parts import format_extension, part_name, tag_for, tag_in
 from mapreduce.data.outputs.updates import Schemas, TableUpdate
@@ -23,6 +24,7 @@ from mapreduce.engine.runs.run import Run
 from mapreduce.errors import JobError
 
 _FIRST_LINE_BYTES = 64 << 10
+_DELIMITER = "delimiter"
 
 
 def check_output(spec: JobSpec, folder: Output) -> None:
@@ -126,12 +128,13 @@ def _compare_first_lines(
     kept = update.kept(parts)
     part = next((part for part in parts if part.records and is_main(part.name)), None)
     if part and (name := max(kept, key=kept.__getitem__, default="")):
-        yield from table_warnings.misaligned(
+        yield from table_warnings.check_first_lines(
             str(folder),
             _first_line(name, folder.read(name)),
             _first_line(part.name, folder.read_part(part)),
             formats.writing(spec.output_format),
             may_lack=spec.overwrite_partitions,
+            may_guess=bool(delimiter_record(spec)) and _DELIMITER not in (folder.summary() or {}),
         )
 
 
@@ -168,6 +171,23 @@ def _check_layout(spec: JobSpec, folder: Output, names: Iterable[str]) -> None:
             )
 
 
+def delimiter_record(spec: JobSpec) -> dict[str, str]:
+    """Return the field of `_SUCCESS` that records the delimiter of a CSV output."""
+    if not spec.output_format.startswith("csv"):
+        return {}
+    form: Any = formats.writing(spec.output_format)
+    return {_DELIMITER: delimiter_name(form.reads_back().separator)}
+
+
+def _check_delimiter(spec: JobSpec, folder: Output) -> None:
+    own = delimiter_record(spec).get(_DELIMITER)
+    if own and (recorded := (folder.summary() or {}).get(_DELIMITER, own)) != own:
+        raise JobError(
+            f"the table {folder} has the delimiter {recorded!r}, and the job writes {own!r}: use "
+            f"the format csv:delimiter={recorded}, or name another output"
+        )
+
+
 # Columns -----------------------------------------------------------------------------------------
 
 
@@ -190,6 +210,8 @@ def _kept_schemas(
     """
     kept = update.kept(parts)
     _check_layout(spec, update.folder, kept)
+    if any(kept.values()):
+        _check_delimiter(spec, update.folder)
     if not sandboxed:
         _check_header(spec, update.folder, kept, _schema_of(parts))
     by_tag = defaultdict(list)

@@ -2,11 +2,14 @@
 
 import contextlib
 import datetime
+import functools
+import json
 
 import pytest
 
 from mapreduce import Dataset
 from mapreduce.data.formats import hive
+from mapreduce.engine.runs import schemas
 from mapreduce.errors import JobError, JobFailed
 
 
@@ -62,6 +65,43 @@ def test_append_warns_if_its_header_conflicts_with_the_table(old, new, warning, 
     assert warning in said if warning else not said
 
 
+def forget_delimiter(table):
+    """Make a table look as if release 0.9.0 had written it."""
+    summary = json.loads((table / "_SUCCESS").read_text())
+    summary.pop("delimiter", None)
+    (table / "_SUCCESS").write_text(json.dumps(summary))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_record", [True, False])
+@pytest.mark.parametrize(("format", "text"), [("tsv", '"Oh'), ("csv", "Dear Ann,\nhello")])
+def test_append_works_whatever_the_first_field_contains(format, text, has_record, tmp_path):
+    how = {"format": f"{format}:header=no", "append": True, "runner": "inline"}
+    Dataset.from_items([(text, 3)]).write(tmp_path, **how)
+    if not has_record:
+        forget_delimiter(tmp_path)
+    Dataset.from_items([("and", 5)]).write(tmp_path, **how)
+    assert len(list(tmp_path.glob("part-*"))) == 2
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("sandboxed", [False, True])
+def test_append_must_use_the_recorded_delimiter(sandboxed, tmp_path, monkeypatch):
+    monkeypatch.setattr(schemas, "unify", functools.partial(schemas.unify, sandboxed=sandboxed))
+
+    def write(name, options, **how):
+        rows = Dataset.from_items([(name, 3)])
+        rows.write(tmp_path, format=f"csv:header=no{options}", runner="inline", **how)
+
+    write("Smith, Ann", ":delimiter=;")
+    for _ in range(2):
+        with pytest.raises(JobFailed, match="format csv:delimiter=semicolon"):
+            write("Bob", "", append=True)
+        write("Bob", ":delimiter=semicolon", append=True)
+    write("Bob", "", overwrite=True)
+    write("Bob", "", append=True)
+
+
 @pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
@@ -77,6 +117,7 @@ def test_append_warns_if_its_header_conflicts_with_the_table(old, new, warning, 
 def test_append_with_another_delimiter_or_an_unrelated_header_fails(old, new, first_line, tmp_path):
     rows = Dataset.from_items([{"a": 1, "b": 2}])
     rows.write(tmp_path, format=old, append=True, runner="inline")
+    forget_delimiter(tmp_path)
     before = list(tmp_path.glob("part-*"))
     with pytest.raises(JobFailed) as raised:
         rows.write(tmp_path, format=new, append=True, runner="inline")
