@@ -66,16 +66,13 @@ def _has_shrunk(old: Sequence[int], new: Sequence[int]) -> bool:
 
 
 def lacking(table: str, old: Collection[str], new: Collection[str]) -> Iterator[str]:
-    """Yield a warning if the `new` columns lack some `old` columns; raise if they lack all."""
+    """Yield a warning if the `new` columns lack some of the table's `old` columns."""
     if new and (missing := [repr(name) for name in old if name not in new]):
         added = _brief([repr(name) for name in new if name not in old])
-        text = (
+        yield (
             f"the new rows lack columns of the table {table}: {_brief(missing)}"
             f"{added and f', and have {added} instead'}; rename their fields, or give them None"
         )
-        if len(missing) == len(old):
-            raise JobError(text)
-        yield text
 
 
 def check_first_lines(

@@ -49,6 +49,10 @@ def columns_to_fit(run: Run, folder: Output, parts: Sequence[Part], *, sandboxed
         columns = _union(run.spec, _kept_schemas(run.spec, update, parts, sandboxed))
         if not sandboxed:
             run.driver_notes += _notes(_compare_first_lines(run.spec, update, parts))
+    kept_names = _names_in(run.spec, [columns])
+    new_names = _new_names(run.spec, parts)
+    if kept_names and new_names and set(kept_names).isdisjoint(new_names):
+        raise JobError(next(table_warnings.lacking(str(folder), kept_names, new_names)))
     run.driver_notes += _notes(_warnings(run.spec, update, parts, columns))
     return columns
 
@@ -105,7 +109,6 @@ def _warnings(
         new = table_warnings.by_partition((part.name, part.size_bytes) for part in parts)
         yield from table_warnings.shrunk(table, old, new)
     yield from table_warnings.exports(table, update.files)
-    new_schemas = dict.fromkeys(part.schema for part in parts if is_main(part.name))
     # Compare with the replaced files if possible, because a rewritten old partition need not
     # have columns that were added to the table later.
     replaced = set(map(tag_in, filter(update.is_replaced(parts), update.files)))
@@ -113,9 +116,7 @@ def _warnings(
         schema: tags for schema, tags in update.known_schemas().items() if replaced & set(tags)
     }
     columns = _union(spec, before) or columns
-    yield from table_warnings.lacking(
-        table, _names_in(spec, [columns]), _names_in(spec, new_schemas)
-    )
+    yield from table_warnings.lacking(table, _names_in(spec, [columns]), _new_names(spec, parts))
 
 
 def _compare_first_lines(
@@ -194,6 +195,10 @@ def _check_delimiter(spec: JobSpec, folder: Output) -> None:
 def _schema_of(parts: Iterable[Part]) -> str:
     """Return the main output's schema, taken from its first part."""
     return next((part.schema for part in parts if is_main(part.name)), "")
+
+
+def _new_names(spec: JobSpec, parts: Iterable[Part]) -> list[str]:
+    return _names_in(spec, dict.fromkeys(part.schema for part in parts if is_main(part.name)))
 
 
 def _is_parquet(spec: JobSpec) -> bool:

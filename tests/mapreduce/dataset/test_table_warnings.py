@@ -83,6 +83,13 @@ def test_append_that_shares_no_column_with_the_table_fails(format):
     assert Dataset.read("t").count(**INLINE) == 1
 
 
+@pytest.mark.parametrize("format", ["parquet", "csv"])
+def test_replacing_every_partition_may_rename_every_column(format):
+    load("t", [{"hour": 1, "count": 3}], format=format, overwrite="partitions")
+    load("t", hours(1), format=format, overwrite="partitions")
+    assert Dataset.read("t").collect(**INLINE) == hours(1)
+
+
 def test_partition_filter_fails_if_its_folder_is_spelled_differently():
     load("t", hours("07"))
     with pytest.raises(JobError, match=r"partitions=\{'hour': '07'\}"):
