@@ -141,8 +141,9 @@ class Committer:
             if conflict := kind_conflicts.conflict(sighting.kinds):
                 raise JobError(f"{sighting.name} {conflict}: {sighting.remedy}")
             if sighting.complaint:
-                is_strict = plan_version.of(self._run.spec.code.pipeline) >= 5 and not is_excused
-                if is_strict and (yield from self._would_replace(parts)):  # a limit stopped early
+                # A limit stopped the search for the field. Jobs before version 5 always only warn.
+                may_fail = plan_version.of(self._run.spec.code.pipeline) >= 5 and not is_excused
+                if may_fail and (yield from self._would_replace(parts)):
                     raise JobError(sighting.complaint)
                 self._run.driver_notes.append(Note(topic="warning", text=sighting.complaint))
 
@@ -153,7 +154,8 @@ class Committer:
         sightings = merge_all(subjob.sightings() for subjob in run.subjobs.values())
         loss = heavy_loss(sightings.values()) or spec.earlier_loss
         rejects = Counter(rejects_in(run.counters())) + Counter(spec.earlier_rejects)
-        reason = loss or self._rejected_into_nothing(parts, rejects.total())
+        dropped = sum(sighting.dropped for sighting in sightings.values())
+        reason = loss or self._empty_output_message(parts, rejects.total(), dropped)
         if reason and spec.max_rejects is None and (yield from self._would_replace(parts)):
             raise JobError(
                 f"{reason}, so {spec.output} keeps its old content. The commonest reason is "
@@ -163,14 +165,19 @@ class Committer:
         if loss:
             run.driver_notes.append(Note(topic=LOSS, text=loss))
 
-    def _rejected_into_nothing(self, parts: Sequence[Part], rejected: int) -> str:
-        """Describe a run that has no output and has rejected most of its input, or return ""."""
+    def _empty_output_message(self, parts: Sequence[Part], rejected: int, dropped: int) -> str:
+        """Describe a run whose rejects may be the reason for its empty output, or return "".
+
+        `dropped` is how many of the rejects are due to `on_error="reject"`.
+        """
         run = self._run
         if not rejected or any(part.records for part in parts if not part.name.startswith("_")):
             return ""
         readers = (subjob for subjob in run.subjobs.values() if run.plan.files(subjob.step))
         items = sum(subjob.counters()["map_input_records"] for subjob in readers)
-        if 2 * rejected <= items + sum(run.spec.earlier_rejects.values()):
+        # A function that calls `reject` may have received only a small share of the job's items.
+        is_share_unknown = rejected > dropped and plan_version.of(run.spec.code.pipeline) >= 6
+        if not is_share_unknown and 2 * rejected <= items + sum(run.spec.earlier_rejects.values()):
             return ""
         return f"the job has rejected {rejected:,} items and has no output"
 

@@ -130,8 +130,28 @@ def test_output_is_kept_if_own_rejects_of_most_items_leave_nothing(way):
     assert Dataset.read("out").collect(**HERE) == OLD
     assert write(nothing(6), "new", overwrite=True) == 0
     assert write(nothing(6), overwrite=True, max_rejects=6) == 0
-    write(numbers(), overwrite=True)
-    assert write(nothing(5), overwrite=True) == 0
+
+
+@pytest.mark.parametrize("is_joined_first", [False, True])
+def test_output_is_kept_if_own_rejects_empty_a_join_with_a_larger_input(is_joined_first):
+    def label(row):
+        return mapreduce.context().reject(row, "no answer") or []
+
+    large = Dataset.from_items([{"n": n, "m": 0} for n in range(100)])
+    if is_joined_first:
+        rows = numbers().join(large, on="n").flat_map(label)
+    else:
+        rows = numbers().flat_map(label).join(large, on="n")
+    with pytest.raises(JobFailed, match="has no output"):
+        write(rows, overwrite=True)
+    assert Dataset.read("out").collect(**HERE) == OLD
+
+
+def test_few_errors_do_not_prevent_an_empty_output():
+    Path("in.jsonl").write_text('{"n": 0}\n{"n": 1}\n{"n": 2}\n{"n": 3}\n{"n"\n')
+    rows = Dataset.read("in.jsonl", on_error="reject")
+    inverses = rows.map(lambda row: {"n": 1 / row["n"]}, on_error="reject")
+    assert write(inverses.filter("n > 1"), overwrite=True) == 0
 
 
 @pytest.mark.long
