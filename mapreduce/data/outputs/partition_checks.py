@@ -3,9 +3,11 @@
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
+from msgspec.structs import replace
+
 from mapreduce.data.formats import hive
 from mapreduce.data.formats.partition_types import common_kind, holds
-from mapreduce.data.outputs.parts import Part
+from mapreduce.data.outputs.parts import Part, holds_output
 from mapreduce.errors import JobError
 
 
@@ -79,6 +81,28 @@ def after_update(
                 f"types={{{name!r}: {_python_name(kind)}}} in `read`, or name another output"
             )
     return record
+
+
+def existing_spellings(
+    recorded: Mapping[str, str], names: Iterable[str], parts: Sequence[Part]
+) -> dict[str, str]:
+    """Map new folders to the folders of the files `names` that spell the same numbers differently.
+
+    A table's own rows need this, because rate=19 is read as 19.0 if the column also has floats.
+    """
+    exact = {name for name, kind in recorded.items() if kind not in ("float", "decimal")}
+    old = _folders_of(filter(holds_output, names))
+    known = {hive.likely_values(folder, exact): folder for folder in sorted(old)}
+    new = {folder: hive.likely_values(folder, exact) for folder in _described_folders(parts) - old}
+    return {folder: known[values] for folder, values in new.items() if values in known}
+
+
+def respelled(part: Part, spellings: Mapping[str, str]) -> Part:
+    """Move a part to the existing folder, given the result of `existing_spellings`."""
+    for folder in _levels(part.name.rpartition("/")[0]):
+        if folder in spellings:
+            return replace(part, name=spellings[folder] + part.name.removeprefix(folder))
+    return part
 
 
 def _kinds_in(parts: Iterable[Part]) -> defaultdict[str, set[str]]:

@@ -31,6 +31,9 @@ from mapreduce.engine.runs.subjob import Subjob
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import JobError, JobFailed, OutputExists
 
+_SPELLINGS = "partition_spellings"
+"""The field of a commit's summary from which a later leader restores `Run.spellings`."""
+
 
 class Committer:
     """Commits the subjobs of one run.
@@ -119,6 +122,8 @@ class Committer:
             yield from self._look_at_old_output(parts)
             if run.update or schemas.differing(parts):
                 rewritten = yield from self._unify_schemas(parts)
+            if run.spellings:
+                record[_SPELLINGS] = run.spellings
             proposal = Commit({**self._summarize(), **record}, entries, rewritten)
         return (yield from requests.Decide(subjob, proposal))
 
@@ -209,6 +214,7 @@ class Committer:
             raise
 
     def _read_rewritten(self, commit: Commit) -> Procedure:
+        self._run.spellings = dict(commit.summary.get(_SPELLINGS, {}))
         if commit.rewritten:
             self._run.rewritten = yield from requests.ReadRewritten(commit.rewritten)
 

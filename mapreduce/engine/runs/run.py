@@ -16,6 +16,7 @@ from mapreduce.data import formats, outputs
 from mapreduce.data.inputs import Files, InputSpec, Split
 from mapreduce.data.inputs.sources import Extent, InputFile
 from mapreduce.data.outputs import Part
+from mapreduce.data.outputs.partition_checks import respelled
 from mapreduce.data.outputs.parts import final_name, tag_for, tagged
 from mapreduce.data.outputs.updates import KnownFiles
 from mapreduce.data.slices import summary_of_splits
@@ -106,6 +107,8 @@ class Run:
         """True if the run began under another `worker` protocol number, so no task may start."""
         self.has_logs = False
         """True once a master has seen an attempt fail, or end with printed output."""
+        self.spellings: dict[str, str] = {}
+        """Maps partition folders of the tasks' parts to the table's folders with equal numbers."""
         self.rewritten: dict[str, Part] = {}
         """Parts rewritten with the common schema, by name. They replace the tasks' own parts."""
         self.visible: tuple[Part, ...] = ()
@@ -396,6 +399,7 @@ class Run:
         if self.update:
             tag = tag_for(self.update)
             parts = (replace(part, name=tagged(part.name, tag)) for part in parts if part.records)
+            parts = (respelled(part, self.spellings) for part in parts)
         return [self.rewritten.get(part.name, part) for part in parts]
 
     def output_parts(self) -> list[Part]:

@@ -54,6 +54,7 @@ def unify(
     Raises `JobError` if there is no common schema.
     """
     spec = run.spec
+    parts = tables.in_existing_folders(run, folder, parts)
     outputs = differing(parts)
     if table := tables.columns_to_fit(run, folder, parts, sandboxed=sandboxed):
         outputs[""] = [part for part in parts if part.schema and is_main(part.name)]

@@ -12,11 +12,12 @@ from typing import Any
 
 from dynamo.store import Store
 from mapreduce.data import codecs, formats
-from mapreduce.data.formats import hive
+from mapreduce.data.formats import hive, partition_types
 from mapreduce.data.formats.separators import delimiter_name
-from mapreduce.data.outputs import Output, Part, holds_output, is_main
+from mapreduce.data.outputs import Output, Part, holds_output, is_main, partition_checks
 from mapreduce.data.outputs.parts import format_extension, part_name, tag_for, tag_in
 from mapreduce.data.outputs.updates import Schemas, TableUpdate
+from mapreduce.engine.plan import plan_version
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.runs import table_warnings
@@ -32,6 +33,18 @@ def check_output(spec: JobSpec, folder: Output) -> None:
     entries = folder.check_free(spec.changes_output)
     if spec.updates_table:
         _check_layout(spec, folder, filter(holds_output, entries))
+
+
+def in_existing_folders(run: Run, folder: Output, parts: Sequence[Part]) -> Sequence[Part]:
+    """Set `run.spellings`, and return the parts with the names under which they are published."""
+    # Before version 5, a job may itself write two spellings, whose parts would then collide.
+    if not (run.update and run.spec.partition_by) or plan_version.of(run.spec.code.pipeline) < 5:
+        return parts
+    recorded = dict(partition_types.record_in(folder.summary()))
+    if {"float", "decimal"}.isdisjoint(recorded.values()):
+        return parts
+    run.spellings = partition_checks.existing_spellings(recorded, folder.names(), parts)
+    return [partition_checks.respelled(part, run.spellings) for part in parts]
 
 
 def columns_to_fit(run: Run, folder: Output, parts: Sequence[Part], *, sandboxed: bool) -> str:

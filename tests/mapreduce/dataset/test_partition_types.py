@@ -224,7 +224,7 @@ def test_dates_and_booleans_are_inferred_for_other_programs(texts, values, file)
 @pytest.mark.parametrize("has_record", [True, False])
 @pytest.mark.parametrize(
     ("old", "new"),
-    [("03", 3), (12.0, 12), ("True", True), (datetime(2023, 11, 5), date(2023, 11, 5))],
+    [("03", 3), (12, 12.0), ("True", True), (datetime(2023, 11, 5), date(2023, 11, 5))],
 )
 def test_second_spelling_of_a_value_is_refused(old, new, has_record, how):
     write([old])
@@ -255,6 +255,40 @@ def test_two_spellings_in_one_job_are_refused_and_the_remedy_works(values):
     rows = eval(f"rows.{remedy}", {"rows": rows, **modules})
     rows.write("t", format="jsonlines", partition_by="by", **HERE)
     assert len(list(Path("t").glob("by=*"))) == 2
+
+
+@pytest.mark.parametrize("format", ["parquet", "csv"])
+@pytest.mark.parametrize("rates", [[19, 5.5], [Decimal("19.5"), Decimal("5.25")]])
+def test_numbers_go_to_the_folders_that_the_table_has_for_them(rates, format):
+    place = {"format": format, "partition_by": "rate,town", **HERE}
+    Dataset.from_items([{"rate": rate, "town": "Zürich", "n": 1} for rate in rates]).write(
+        "t", **place
+    )
+    folders = sorted(Path("t").glob("rate=*"))
+    result = (
+        Dataset.read("t")
+        .map(lambda row: row | {"n": 2})
+        .write("t", overwrite="partitions", **place)
+    )
+    assert len(list(result)) == 2
+    # The last job's parts have a new inner folder, and are rewritten to add the column m.
+    Dataset.read("t").map(lambda row: row | {"m": 0}).write("t", append=True, **place)
+    Dataset.read("t", columns=["rate", "n"]).map(lambda row: row | {"town": "Rome"}).write(
+        "t", append=True, **place
+    )
+    assert sorted(Path("t").glob("rate=*")) == folders
+    rows = Dataset.read("t").collect(**HERE)
+    assert sorted((row["rate"], row["n"]) for row in rows) == sorted(
+        (rate, 2) for rate in rates * 4
+    )
+
+
+def test_heavy_loss_keeps_a_partition_whose_number_is_spelled_differently():
+    place = {"format": "jsonlines", "partition_by": "by", **HERE}
+    Dataset.from_items([{"by": 19, "n": 1}, {"by": 5.5, "n": 1}]).write("t", **place)
+    rows = Dataset.from_items([0, 0, 1]).map(lambda n: {"by": 19 / n, "n": 2}, on_error="reject")
+    with pytest.raises(REFUSED, match="keeps its old content"):
+        rows.write("t", overwrite="partitions", **place)
 
 
 def test_strings_that_spell_one_number_are_different_partitions():
