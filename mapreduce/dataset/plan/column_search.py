@@ -1,18 +1,58 @@
-"""A pipeline that searches an input for the fields that `Dataset.read(columns=)` names."""
+"""Searches an input that a job reads only in part for the fields that `columns=` or SQL names."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from mapreduce.api import Context
+from mapreduce.columns.exact_columns import UNKNOWN, Columns
 from mapreduce.data.formats.tabular import as_row
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.base.operations import Items, Operation
 from mapreduce.dataset.plan.nodes import Apply, Node, Shuffle, Source, Union, in_order
 from mapreduce.dataset.verbs.column_names import ColumnCheck
 from mapreduce.dataset.verbs.rows import SelectOrNone
+from mapreduce.dataset.verbs.sql_names import complaint_about
+from mapreduce.dataset.verbs.sql_verbs import UsesSql
 
 Names = tuple[str, ...]
+
+
+def _stopped_early(nodes: Sequence[Node], is_taken: bool) -> set[Node]:
+    stopped = set(nodes) if is_taken else set()
+    for node in reversed(nodes):
+        has_limit = isinstance(node, Apply) and any(op.stops_early for op in node.operations)
+        if has_limit or (node in stopped and not isinstance(node, Shuffle)):
+            stopped.update(node.parents)
+    return stopped
+
+
+def sql_complaint(
+    last: Node, schemas_of: Callable[[Source], Iterable[Columns]], *, is_taken: bool
+) -> str:
+    """Describe a field that SQL before a limit names, and that no input file has, or return ""."""
+    nodes = in_order(last)
+    stopped = _stopped_early(nodes, is_taken)
+    applied = (op for node in stopped if isinstance(node, Apply) for op in node.operations)
+    if not any(isinstance(operation, UsesSql) for operation in applied):
+        return ""
+    after: dict[Node, list[Columns]] = {}
+    for node in nodes:
+        schemas: Iterable[Columns] = [UNKNOWN]
+        operations: Sequence[Operation] = ()
+        if isinstance(node, Source):
+            schemas, operations = schemas_of(node), node.conversions
+        elif isinstance(node, Apply | Union):
+            schemas = (schema for parent in node.parents for schema in after[parent])
+            operations = node.operations if isinstance(node, Apply) else ()
+        distinct = list({tuple(schema): schema for schema in schemas}.values())
+        for operation in operations:
+            expressions = operation.expressions if isinstance(operation, UsesSql) else ()
+            if node in stopped and (complaint := complaint_about(expressions, distinct)):
+                return complaint
+            distinct = list(map(operation.columns_after, distinct))
+        after[node] = distinct
+    return ""
 
 
 def partly_read(last: Node, *, is_taken: bool) -> dict[Names, list[Source]]:
@@ -21,11 +61,7 @@ def partly_read(last: Node, *, is_taken: bool) -> dict[Names, list[Source]]:
     Sources with the same list are checked together, as they are in a job that reads everything.
     """
     nodes = in_order(last)
-    stopped = set(nodes) if is_taken else set()
-    for node in reversed(nodes):
-        has_limit = isinstance(node, Apply) and any(op.stops_early for op in node.operations)
-        if has_limit or (node in stopped and not isinstance(node, Shuffle)):
-            stopped.update(node.parents)
+    stopped = _stopped_early(nodes, is_taken)
     by_names = defaultdict(list)
     for source in (node for node in nodes if isinstance(node, Source)):
         for operation in source.conversions:

@@ -1,17 +1,20 @@
 """How the sources of a dataset are read, and how large they are."""
 
+import contextlib
 import csv
 import glob
 import math
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from dynamo.errors import DynamoError
 from dynamo.store import MemoryStore, Store
 from mapreduce.api import JOB_INPUTS, Input, Items, Origin, Result
+from mapreduce.columns.exact_columns import NO_TYPE, OTHERS, UNKNOWN, Columns
 from mapreduce.data import formats, inputs
 from mapreduce.data.columnar.tables import ItemTable
+from mapreduce.data.formats import hive
 from mapreduce.data.formats.delimited import item_tables
 from mapreduce.data.formats.delimited.row_borders import FIELD_CHARACTERS
 from mapreduce.data.formats.delimited.rows import ReadRows
@@ -296,6 +299,32 @@ def mixed_integers(job_inputs: Iterable[Input], store: Store | None) -> list[str
             for field in form.row_type(part, reader) if hasattr(form, "row_type") else ():
                 kinds[field.name].add(str(field.type))
     return sorted(name for name, own in kinds.items() if len(own) > 1 and own <= _FIT_BIGINT)
+
+
+def file_schemas(
+    source: Source, input_format: str, store: Store | None, max_files: int | None
+) -> Iterator[Columns]:
+    """Yield the column names in each input's first files, or `UNKNOWN` if a file doesn't tell."""
+    reader = inputs.open_reader(MemoryStore() if store is None else store)
+    for job_input, unpack in inputs_of(source, input_format):
+        name = job_input.format or ""
+        is_table = isinstance(unpack, Values) and name.startswith((*MAY_BE_CSV, "parquet"))
+        parts = (_files(job_input, store) or [])[:max_files] if is_table else []
+        if not parts:
+            yield UNKNOWN
+        reader.prepare(parts)
+        for part in parts:
+            form = formats.reading(name).of_file(part.path)
+            columns: Iterable[str] = UNKNOWN
+            with contextlib.suppress(DynamoError, OSError):  # the job may never reach this file
+                if hasattr(form, "row_type"):
+                    columns = [field.name for field in form.row_type(part, reader)]
+                elif isinstance(form, ReadRows) and form.has_item_tables:
+                    batches = form.read(part, reader)
+                    columns = next((batch.column_types.columns for batch in batches), UNKNOWN)
+            yield dict.fromkeys([*columns, *hive.columns_in(part.path)], NO_TYPE)
+            if OTHERS in columns:
+                return
 
 
 def locate(job_input: Input, store: Store | None) -> tuple[Files, InputSpec]:

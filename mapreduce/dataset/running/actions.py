@@ -3,6 +3,7 @@
 import importlib.util
 import inspect
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import AbstractContextManager
 from typing import Any
 
 from dynamo.store import Store
@@ -221,9 +222,14 @@ def with_inferred_types(last: Node, options: Options, how: dict[str, Any]) -> Op
     if inference.OPTION in options or inference.reads_pipes(last):
         return options
     input_format = options.get("input_format", "auto")
-    with url_variables.using(variables.resolved(options.get("env", ()))):
+    with url_variables_of(options):
         types = inference.infer(last, lambda: store_of(how), input_format)
     return {**options, inference.OPTION: types}
+
+
+def url_variables_of(options: Options) -> AbstractContextManager[None]:
+    """Return a context in which the URLs of inputs may use the variables of an action's `env`."""
+    return url_variables.using(variables.resolved(options.get("env", ())))
 
 
 def run_options(last: Node, options: Options) -> dict[str, Any]:

@@ -12,17 +12,19 @@ from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 from mapreduce.api import Context, Input, Pair, Step, inputs_in
+from mapreduce.columns.exact_columns import Columns
 from mapreduce.dataset.base import records
 from mapreduce.dataset.base.operations import (
     Items,
     KeepsRows,
     Operation,
 )
+from mapreduce.dataset.csv_types.planning import inference
 from mapreduce.dataset.plan import column_search, sources
 from mapreduce.dataset.plan.chains import Chain
-from mapreduce.dataset.plan.nodes import Node
+from mapreduce.dataset.plan.nodes import Node, Source
 from mapreduce.dataset.running import actions
-from mapreduce.errors import NotUploaded
+from mapreduce.errors import JobError, NotUploaded
 from mapreduce.runners.local import pipes
 from mapreduce.runners.result import RunResult, as_one_action, explain_reruns, report
 
@@ -57,13 +59,25 @@ def taken(last: Node, count: int, options: actions.Options) -> tuple[list[Any], 
 
 
 def check_columns(last: Node, options: actions.Options, *, is_taken: bool = False) -> None:
-    """Check the names in `columns=` of the inputs that `limit` or `take` reads only in part.
+    """Check the names in `columns=` and SQL for inputs that `limit` or `take` reads only in part.
 
     The action's own job can't tell a misspelled name from one that only later files have. So this
     function reads on until it has seen each name, and fails as a job on the whole input would.
     """
     how = {**actions.run_options(last, options), "progress": False}
     how |= {name: options[name] for name in _OF_READING if name in options}
+
+    def sql_complaint(max_files: int | None) -> str:
+        def schemas_of(source: Source) -> Iterator[Columns]:
+            input_format = how.get("input_format", "auto")
+            return sources.file_schemas(source, input_format, actions.store_of(how), max_files)
+
+        with actions.url_variables_of(options):
+            return column_search.sql_complaint(last, schemas_of, is_taken=is_taken)
+
+    # Usually the first file has the fields, so the other files need not be opened.
+    if not inference.reads_pipes(last) and sql_complaint(1) and (complaint := sql_complaint(None)):
+        raise JobError(complaint)
     for names, readers in column_search.partly_read(last, is_taken=is_taken).items():
         unseen = names
         while unseen:

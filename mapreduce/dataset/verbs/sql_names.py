@@ -126,14 +126,27 @@ class NameCheck:
         return f"{self.subject}.{self._numbers[path]}"
 
     def _complaint(self, path: Path) -> str:
-        expression = self._named_by[path]
-        name = dotted(path)
-        complaint = f"no row has the field {name!r} that `{expression}` names"
-        if f'"{name}"' in lower(expression.text):
-            complaint += " (a string needs single quotes)"
-        nearest = self._search.nearest(path)
-        advice = f"did you mean {nearest!r}?" if nearest else "check its name."
-        return f"{complaint}: {advice} {_remedy_if_optional(path, expression.text)}"
+        return _complaint(path, self._named_by[path], self._search)
+
+
+def complaint_about(expressions: Iterable[Expression], schemas: Sequence[Columns]) -> str:
+    """Return the message about a top-level field that all the schemas rule out, or ""."""
+    if not schemas or any(OTHERS in schema for schema in schemas):
+        return ""
+    named_by = named_paths(expressions)
+    search = Search(path for path in named_by if len(path) == 1)
+    search.look_at(map(dict.fromkeys, schemas))
+    return next((_complaint(path, named_by[path], search) for path in search.missing), "")
+
+
+def _complaint(path: Path, expression: Expression, search: Search) -> str:
+    name = dotted(path)
+    complaint = f"no row has the field {name!r} that `{expression}` names"
+    if f'"{name}"' in lower(expression.text):
+        complaint += " (a string needs single quotes)"
+    nearest = search.nearest(path)
+    advice = f"did you mean {nearest!r}?" if nearest else "check its name."
+    return f"{complaint}: {advice} {_remedy_if_optional(path, expression.text)}"
 
 
 def _remedy_if_optional(path: Path, text: str) -> str:

@@ -350,7 +350,7 @@ def test_job_stored_before_version_5_only_warns_of_a_field_that_no_row_has(monke
 
 
 def test_field_that_no_row_before_a_limit_has_does_not_replace_an_output():
-    prices = table(price=range(5000))
+    prices = table(price=range(5000)).map(dict)
     prices.limit(1).write("out.jsonl", **HERE)
     with pytest.raises(JobFailed, match="did you mean 'price'"):
         prices.with_columns({"net": "prise"}).limit(1).write("out.jsonl", overwrite=True, **HERE)
@@ -363,8 +363,23 @@ def test_sql_field_need_only_exist_in_one_input(capsys):
         tipped = first.union(new).filter("tip > 0")
         assert tipped.collect(**HERE) == tipped.take(1, **HERE) == [{"id": 2, "tip": 3}]
     assert "warning" not in capsys.readouterr().err
-    with pytest.raises(JobFailed, match="the field 'tip'"):
+    with pytest.raises(JobError, match="the field 'tip'"):
         old.filter("tip > 0").take(1, **HERE)
+
+
+@pytest.mark.parametrize("format", ["parquet", "csv", "tsv:compress=gzip"])
+def test_limit_and_take_fail_only_if_no_file_has_a_field(format):
+    for day, row in enumerate([{"price": 1}, {"price": 2, "Tip": 3}]):
+        Dataset.from_items([row] * 5000).write(f"t/day={day}", format=format, **HERE)
+    sales = Dataset.read("t").with_columns({"net": "price"}).rename({"net": "cost"}).drop("price")
+    for name in "tip", "day", "cost":
+        assert len(sales.with_columns({"x": name}).take(1, **HERE)) == 1
+    assert sales.map(lambda row: {"new": 1}).filter("new = 1").take(1, **HERE) == [{"new": 1}]
+    misspelt = sales.with_columns({"x": "tipp"})
+    with pytest.raises(JobError, match="did you mean 'Tip'"):
+        misspelt.take(1, **HERE)
+    with pytest.raises(JobError, match="did you mean 'Tip'"):
+        misspelt.limit(1).write("out.jsonl", **HERE)
 
 
 def survey(answer=2):
