@@ -221,6 +221,13 @@ def described_again(cluster: Connections, name: str) -> Submission:
             "machine: run the command on the machine that has this folder, or create the job "
             "with --replace"
         ) from None
+    for secret in arguments.secrets if job.spec.code.pipeline.get("_inferred_types") else ():
+        if any(f"${{{secret}}}" in entry.path for entry in job.spec.inputs):
+            click.echo(
+                f"warning: only the masters know {secret}, so the types of CSV fields can't be "
+                f"inferred; for CSV input, create the job with --replace and --env {secret}",
+                err=True,
+            )
     roots = {old.path: old.local_root for old in stored.inputs} if stored else {}
     inputs = tuple(
         msgspec.structs.replace(new, local_root=roots.get(new.path, new.local_root))

@@ -86,6 +86,7 @@ def run(
     # These modules are imported only now, so that the template process starts meanwhile.
     from dynamo.cli.jobs import executable_description, job_description
     from dynamo.cli.views import job_view
+    from mapreduce.data.inputs import url_variables
     from mapreduce.engine.usercode.isolation.working_folder import current_folder
     from mapreduce.features.report.record import of_summary
     from mapreduce.runners import dispatch
@@ -104,7 +105,7 @@ def run(
     if dry_run:
         if runner == "inline":
             raise RequestError("--dry-run needs the runner local or spark")
-        with pipes.copied(spec, progress=True) as spec:
+        with url_variables.using(spec.env), pipes.copied(spec, progress=True) as spec:
             for line in local.preview(spec, code, can_skip_tasks=runner != "spark"):
                 click.echo(safe_text(line))
         return

@@ -383,9 +383,9 @@ class Dispatcher:
             self._with_retries(
                 name, lambda: call(restarts.discard, self.store, old, self.records[name])
             )
-            run = self._with_retries(
-                name, lambda: call(restarts.plan, self.store, self.records[name], self.scheduler)
-            )
+            arguments = self.store, self.records[name], self.scheduler
+            with self.vault.url_variables_of(old.spec):
+                run = self._with_retries(name, lambda: call(restarts.plan, *arguments))
             self.records[name] = restarts.new_record(self.records[name], run.id)
             self._with_retries(name, lambda: self.save(name))
         except TermOver:

@@ -7,7 +7,6 @@ idempotent, because a new leader repeats them. So they can also be retried durin
 import math
 import time
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
 
 import gevent
@@ -31,7 +30,6 @@ from mapreduce.cluster.master.threads import Threads, in_own_thread
 from mapreduce.cluster.master.vault import Vault
 from mapreduce.cluster.records import JobRecord
 from mapreduce.cluster.serverlog import in_one_line
-from mapreduce.data.inputs import url_variables
 from mapreduce.data.outputs import Part
 from mapreduce.engine.runs import effects, named_files, requests, schemas
 from mapreduce.engine.runs.procedures import Request
@@ -166,7 +164,7 @@ class RunDriver:
         run = self._run
         match request:
             case requests.PlanSplits(subjob):
-                with self._using_variables():
+                with self._leader.vault.url_variables_of(self._run.spec):
                     return self._call(effects.plan_splits, subjob)
             case requests.SaveLayout(subjob):
                 return self._call(saved_subjobs.save_layout, subjob, leader.term)
@@ -268,18 +266,13 @@ class RunDriver:
             case UseCache(effect):
                 local_ns = run.spec.caller.began_ns if run.spec.caller else None
                 resources = Resources(self._cache, leader.store, run, local_ns)
-                with self._using_variables():
+                with self._leader.vault.url_variables_of(self._run.spec):
                     return in_own_thread(effect, resources)
             case requests.SaveWhole(subjobs):
                 return self._call(saved_subjobs.save_whole, subjobs, leader.term)
             case requests.SaveUnsupplied(subjob):
                 return leader.threads.call(saved_subjobs.save_unsupplied, leader.store, subjob.name)
         return self._clean_up(request)
-
-    def _using_variables(self) -> AbstractContextManager[None]:
-        spec = self._run.spec
-        is_needed = any("${" in source.path for source in spec.inputs)
-        return url_variables.using(self._leader.vault.opened(spec).env if is_needed else {})
 
     def _gives_up(self) -> Callable[[], bool]:
         """Return a predicate that says when to stop waiting for a fingerprint task."""

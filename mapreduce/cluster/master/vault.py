@@ -22,6 +22,7 @@ import msgspec
 from gevent.lock import Semaphore
 
 from mapreduce.cluster.master.stored.decisions import Decisions
+from mapreduce.data.inputs import url_variables
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import JobError
 from mapreduce.features.environments import variables
@@ -64,6 +65,11 @@ class Vault:
     def opened(self, spec: JobSpec) -> JobSpec:
         """Return the spec with real environment values, or raise `JobError` if any is lost."""
         return _converted(spec, self._value)
+
+    def url_variables_of(self, spec: JobSpec) -> contextlib.AbstractContextManager[None]:
+        """Return a context in which the URLs of a sealed job's inputs may use its variables."""
+        is_needed = any("${" in source.path for source in spec.inputs)
+        return url_variables.using(self.opened(spec).env if is_needed else {})
 
     def hidden(self, code: CodePrint, owner: str) -> CodePrint:
         """Return a code fingerprint with each component replaced by an irreversible token."""

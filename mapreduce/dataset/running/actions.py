@@ -205,8 +205,9 @@ def prepared(
     of_job = {name: value for name, value in options.items() if name not in _OF_RUN}
     has_choice = any(join.broadcast is None for join in sizes.joins_of(last))
     store = store_of(how) if has_choice else None
-    small_sides = sizes.by_files(last, store)
-    of_job |= filtered_joins.as_options(last, small_sides, options, store)
+    with url_variables_of(options):
+        small_sides = sizes.by_files(last, store)
+        of_job |= filtered_joins.as_options(last, small_sides, options, store)
     makes_files = bool(output) and not output.startswith(KEYS)
     job = job_of(last, output, output_format, small_sides, of_job, rewrite, makes_files=makes_files)
     job.needs_folder = bool(output)
@@ -265,4 +266,5 @@ def store_of(how: dict[str, Any]) -> Store | None:
 def explained(last: Node, options: Options) -> str:
     """Describe the steps that an action would run. This may list the input files."""
     job, how = prepared(last, options, "", WITH_TABLES)
-    return explanation.explain(job, lambda src: sources.has_tables(src, lambda: store_of(how)))
+    with url_variables_of(options):
+        return explanation.explain(job, lambda src: sources.has_tables(src, lambda: store_of(how)))

@@ -93,3 +93,31 @@ def test_cluster_reads_a_signed_link_and_stores_no_signature(site, common_cluste
             cluster.run(Job("unsigned", reducers=0), url)
         readings = cluster.store.multi_get(cluster.store.list("")).values()
         assert not any(SECRET.encode() in value for read in readings for value in read.values)
+
+
+def test_planning_uses_the_variables(site, monkeypatch):
+    statuses = []
+    monkeypatch.setattr(Signed, "log_request", lambda self, status: statuses.append(status))
+    url = site + "/rows/a.csv?sig=${SIG}"
+    joined = Dataset.range(3).map(lambda n: {"n": n}).join(Dataset.read(url), on="n")
+    assert joined.filter("n > 0").take(5, **INLINE) == ROWS
+    joined.explain(**INLINE)
+    assert 403 not in statuses
+    options = "--mapper", "cat", url, "-o", "unused", "--env", f"SIG={SECRET}"
+    result = mapreduce("run", *options, "--dry-run")
+    assert result.exit_code == 0, result.output
+
+
+def test_update_warns_that_it_can_not_sample_a_signed_link(site, common_cluster, tmp_path):
+    source = tmp_path / "job.py"
+    source.write_text(
+        "from mapreduce import Dataset\n"
+        "job = Dataset.read().map(lambda row: {'twice': row['n'] * 2})\n"
+    )
+    url = site + "/rows/a.csv?sig=${SIG}"
+    config = "--config", common_cluster.path
+    options = str(source), "--input", url, "-o", "/updated", "--env", f"SIG={SECRET}"
+    result = mapreduce("new_job", "updated", *options, *config)
+    assert result.exit_code == 0, result.output
+    result = mapreduce("run_job", "updated", "--update", "--dry-run", *config)
+    assert "create the job with --replace and --env SIG" in result.output

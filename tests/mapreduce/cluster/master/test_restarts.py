@@ -3,6 +3,7 @@
 `test_interruptions.py` upgrades at every point of a run, and checks the output.
 """
 
+import io
 import threading
 
 import pytest
@@ -10,6 +11,7 @@ import pytest
 from dynamo import files, release
 from mapreduce.cluster import records
 from mapreduce.cluster.master.stored import restarts
+from mapreduce.data.inputs.url_variables import UrlVariables
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.features.report.record import JobRecord
@@ -171,3 +173,18 @@ def test_kill_during_a_restart_survives_the_leader(masters, monkeypatch):
     term = masters.lead()
     yield_until(lambda: state(term) is not JobState.RUNNING, "the end")
     assert state(term) is JobState.KILLED
+
+
+def test_new_run_lists_its_inputs_with_the_jobs_variables(masters, monkeypatch):
+    files.write(masters.store, "/${SIG}/a", io.BytesIO(b"one\n"))  # only a URL is expanded
+    begin(masters, TaskServer(), inputs=("/${SIG}",), env={"SIG": "red-kite-42"})
+    urls = []
+    plan = restarts.plan
+
+    def plan_and_expand(*arguments):
+        urls.append(UrlVariables().expanded("http://localhost/a?sig=${SIG}"))
+        return plan(*arguments)
+
+    monkeypatch.setattr(restarts, "plan", plan_and_expand)
+    restarted(upgrade(masters))
+    assert urls == ["http://localhost/a?sig=red-kite-42"]
