@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 
 from dynamo.errors import UNDECODABLE, ConfigError
+from dynamo.system import lookup
 from dynamo.system.atomic import replacing
 
 if TYPE_CHECKING:
@@ -33,6 +34,7 @@ SERVER_KEY = "server.key"
 ENVIRONMENT = "DYNAMO_KEY"
 """The environment variable with the path of the clients' default key file."""
 NOT_STORED = "an access key, which every user of the cluster could then read"
+_HEAD_BYTES = 1 << 10
 _MAX_FILE_BYTES = 1 << 20
 
 Z85Key = Annotated[str, msgspec.Meta(pattern=r"^[0-9a-zA-Z.\-:+=^!/*?&<>()\[\]{}@%$#]{40}$")]
@@ -150,15 +152,13 @@ def decode(data: bytes) -> KeyFile | None:
 
 
 def is_key_file(file: "Path | zipfile.Path") -> bool:
-    """Return whether a file is an access key, which must not be sent along with other files.
-
-    Only names such as `server.key` and `ann.key.old` are examined, so that few files are opened.
-    """
-    if ".key" not in file.name:
-        return False
+    """Return whether a file is an access key, which must not be sent along with other files."""
     try:
+        if isinstance(file, Path) and not lookup.is_file(file):  # a pipe can be read only once
+            return False
         with file.open("rb") as contents:
-            return decode(contents.read(_MAX_FILE_BYTES)) is not None
+            head = contents.read(_HEAD_BYTES)
+            return b'"secret"' in head and decode(head + contents.read(_MAX_FILE_BYTES)) is not None
     except OSError:  # a file that can't be read can't be sent either
         return False
 

@@ -174,7 +174,6 @@ def upload(store: Store, inputs: Inputs, shown: bool = True) -> list[Copy]:
     A copy's path contains a hash of its contents. So an existing copy is uploaded again only
     if it is damaged or another user has replaced it.
     """
-    uploaded_keys.check(copy.source for copy in inputs.copies)
     stored = _stored(store, [*(copy.path for copy in inputs.copies), *inputs.lists])
     stored = _undamaged(store, stored)
     present = [copy for copy in inputs.copies if _has_size(copy, stored)]
@@ -183,6 +182,7 @@ def upload(store: Store, inputs: Inputs, shown: bool = True) -> list[Copy]:
     kept = {copy.path for copy in present}
     uploaded = [copy for copy in inputs.copies if copy.path not in kept]
     if uploaded:
+        uploaded_keys.check(copy.source for copy in uploaded)
         transfers.upload(store, uploaded, shown)
     changed = [copy for copy in uploaded if _version(copy.source) != copy.version]
     for copy in changed:

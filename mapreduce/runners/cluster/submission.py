@@ -166,7 +166,7 @@ class Submission:
         sidefiles.check_files(self.spec)
         with tempfile.TemporaryDirectory() as folder:
             spec = item_index.with_indexes(modules.zipped(self.spec, Path(folder)), Path(folder))
-            uploaded_keys.check_side_files(spec)
+            uploaded_keys.check(Path(side.path) for side in spec.files + spec.modules)
             return sidefiles.uploaded(spec, self._store)
 
 

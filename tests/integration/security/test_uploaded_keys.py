@@ -7,6 +7,7 @@ import pytest
 
 from dynamo.file_system import DynamoFileSystem
 from mapreduce import Cluster, Job
+from mapreduce.cluster import uploaded_keys
 from mapreduce.cluster.launch import cluster_keys
 from mapreduce.errors import JobError
 from tests.cli.cluster.keyed_commands import dynamo
@@ -38,6 +39,12 @@ def test_put_stores_a_key_only_as_its_sole_source(project, common_cluster, caplo
     fs.rm("/keyed", recursive=True, purge=True)
 
 
+def test_key_is_recognized_under_any_name(project):
+    shutil.copy("project/keys/server.key", "secret.txt")
+    with pytest.raises(JobError, match=r"would upload 'secret\.txt'"):
+        uploaded_keys.check([Path("project/slides.key"), Path("secret.txt")])
+
+
 def test_cluster_refuses_a_job_that_would_upload_a_key(project, common_cluster):
     archive = shutil.make_archive("archive", "zip", base_dir="project")
     with Cluster(common_cluster.path) as cluster:
@@ -47,6 +54,8 @@ def test_cluster_refuses_a_job_that_would_upload_a_key(project, common_cluster):
             ("range:1", {"files": ["project/keys/server.key"]}),
             ("range:1", {"modules": ["project"]}),
             ("range:1", {"modules": [archive]}),
+            ("range:1", {"files": [archive]}),
+            ("archive.zip", {}),
         ):
             with pytest.raises(JobError, match=r"would upload .*project/keys/server\.key"):
                 cluster.run(Job("keyed", reducers=0, **options), source)
