@@ -21,14 +21,14 @@ _SECRET = re.compile(
         | \w+:(?!\d*/)([\w+=/]+)  # Base64, which may contain slashes
     )(?=@)
     |
-    [?&;](?i:password|pwd)=(?!\$\{)([^\s&;\#'"]+)
+    [?&;](?i:password|pwd)=(?!\$\{)([^\s&;\#'"]+)  # a password in the query
     |
     [?&;](?i:sig|(?:x-amz-|x-goog-)?signature|(?:access_|private_|x-amz-security-)?token|api_?key)=
-    (?!\$\{)([^\s&;\#'"]{8,})
+    (?!\$\{)([^\s&;\#'"]{8,})  # a signature or token; a shorter value is an ordinary parameter
     """,
     re.VERBOSE,
 )
-"""Matches a secret as its last group, together with the text before it."""
+"""Matches the part of a URL that ends with a secret. The last matched group is the secret."""
 
 
 def is_in(text: str) -> bool:

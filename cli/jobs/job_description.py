@@ -75,7 +75,7 @@ def describe(
             folder=folder,
         )
         env = variables.resolved(flags.get("env", ()))
-        with variables.applied(env), masked_output(env), url_variables.using(env):
+        with variables.applied(env), masked_output(env), url_variables.using_env(env):
             job = _complete_job(code, code_spec, flags, env)
             # Make uploaded inputs relative, or they would be looked up in the store.
             measured = [os.path.relpath(path) if path in local else path for path in inputs]

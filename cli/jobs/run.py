@@ -105,7 +105,7 @@ def run(
     if dry_run:
         if runner == "inline":
             raise RequestError("--dry-run needs the runner local or spark")
-        with url_variables.using(spec.env), pipes.copied(spec, progress=True) as spec:
+        with url_variables.using_env(spec.env), pipes.copied(spec, progress=True) as spec:
             for line in local.preview(spec, code, can_skip_tasks=runner != "spark"):
                 click.echo(safe_text(line))
         return

@@ -373,7 +373,8 @@ class DynamoFileSystem(FileTree):
         """Move files or folders within the store.
 
         Only manifests are written, and after a failure each file is in at least one place.
-        A folder can't be moved into itself, and replaces no file unless its name ends with /.
+        A folder can't be moved into itself. Moving a folder fails if it would replace a file,
+        unless the folder is written with a trailing slash in `path1`.
         A move to the same place does nothing. A transaction does not delay or undo a move.
         `options` are ignored.
         """

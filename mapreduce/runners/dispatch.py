@@ -48,7 +48,7 @@ def run_with(
     with (
         _sparing_cleanup(),
         _beside_program(spec, runner) as (spec, receive_logs),
-        url_variables.using(spec.env),
+        url_variables.using_env(spec.env),
         pipes.copied(spec, progress=progress is True) as spec,
         display.opened(progress, is_inline=runner == "inline") as shown,
     ):

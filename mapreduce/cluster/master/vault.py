@@ -69,7 +69,7 @@ class Vault:
     def url_variables_of(self, spec: JobSpec) -> contextlib.AbstractContextManager[None]:
         """Return a context in which the URLs of a sealed job's inputs may use its variables."""
         is_needed = any("${" in source.path for source in spec.inputs)
-        return url_variables.using(self.opened(spec).env if is_needed else {})
+        return url_variables.using_env(self.opened(spec).env if is_needed else {})
 
     def hidden(self, code: CodePrint, owner: str) -> CodePrint:
         """Return a code fingerprint with each component replaced by an irreversible token."""

@@ -103,7 +103,10 @@ def _files_in(
 
 
 class Sources(dict[Source, InputSource]):
-    """The sources of input, each opened at its first use. `env` is as for `UrlVariables`."""
+    """The sources of input, each opened at its first use.
+
+    `env` contains the values of `${NAME}` in URLs. By default, `url_variables.using_env` sets them.
+    """
 
     def __init__(self, store: Store, folder: str = "", env: Mapping[str, str] | None = None):
         self._store = store

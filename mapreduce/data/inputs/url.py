@@ -71,7 +71,10 @@ class UrlSource:
 
     def find_with_logs(self, path: str, split_bytes: int) -> tuple[Iterable[InputFile], list[str]]:
         """Return the result of `find`, and the folders in which a Delta table's log was seen."""
-        with self._variables.hiding(path), remote.job_errors(path, "looked up", "the input "):
+        with (
+            self._variables.hiding_values(path),
+            remote.job_errors(path, "looked up", "the input "),
+        ):
             try:
                 fs, inside = remote.opened(self._variables.expanded(path), refresh=True)
                 infos, with_logs = files_at(fs, inside, path)
@@ -97,7 +100,7 @@ class UrlSource:
             return any_serves_ranges()
 
         def url_of(inside: str) -> str:
-            return self._variables.restored(remote.url_of(path, inside), path)
+            return self._variables.unexpanded(remote.url_of(path, inside), path)
 
         def described(name: str, file: File) -> InputFile:
             plain = _input_file(url_of(file.path), name, file, in_ranges)
@@ -106,7 +109,7 @@ class UrlSource:
         return map(described, files, files.values()), list(map(url_of, with_logs))
 
     def names_in(self, folder: str) -> list[str] | None:
-        with self._variables.hiding(folder), remote.job_errors(folder, "listed", ""):
+        with self._variables.hiding_values(folder), remote.job_errors(folder, "listed", ""):
             return lookups.names_in(*remote.opened(self._variables.expanded(folder), refresh=True))
 
     def prepare(self, slices: Sequence[Slice]) -> None:
@@ -127,7 +130,7 @@ class UrlSource:
         # stop iterating once they have all their bytes.
         last = b""
         try:
-            with self._variables.hiding(part.path), remote.job_errors(part.path, "read", ""):
+            with self._variables.hiding_values(part.path), remote.job_errors(part.path, "read", ""):
                 for block in _read(self._files[part.path], part, start, stop):
                     if last:
                         yield last
@@ -145,7 +148,7 @@ class UrlSource:
 
     def _look_up(self, part: Slice, url: str, *, refresh: bool = True) -> File:
         """Fetch the metadata of `url`, which is the slice's file or the archive around it."""
-        with self._variables.hiding(url), remote.job_errors(part.path, "read", ""):
+        with self._variables.hiding_values(url), remote.job_errors(part.path, "read", ""):
             try:
                 fs, inside = remote.opened(self._variables.expanded(url), refresh=refresh)
                 return File.from_info(fs, inside, fs.info(inside))

@@ -13,14 +13,14 @@ from mapreduce.data.locations import file_name
 from mapreduce.errors import JobError
 
 _VARIABLE = re.compile(r"\$\{(\w+)\}")
-_MEANINGFUL = re.compile(r"(?<=/)\w+=[^/=@]+(?=/)|\.\w{1,8}$")
+_PARTITIONS_AND_EXTENSION = re.compile(r"(?<=/)\w+=[^/=@]+(?=/)|\.\w{1,8}$")
 """Matches a path's partition folders and its extension, which decide how the file is read."""
 
 _current: ContextVar[Mapping[str, str]] = ContextVar("variables of URLs")
 
 
 @contextlib.contextmanager
-def using(env: Mapping[str, str]) -> Iterator[None]:
+def using_env(env: Mapping[str, str]) -> Iterator[None]:
     """Add a job's variables for the inputs that are listed or sampled during the block."""
     token = _current.set({**_current.get({}), **env})
     try:
@@ -30,31 +30,32 @@ def using(env: Mapping[str, str]) -> Iterator[None]:
 
 
 class UrlVariables:
-    """The values of a job's variables, by default those of the enclosing `using` blocks."""
+    """The values of a job's variables, by default those of the enclosing `using_env` blocks."""
 
     def __init__(self, env: Mapping[str, str] | None = None) -> None:
         self._values = _current.get({}) if env is None else env
 
     def expanded(self, url: str) -> str:
         """Return the URL to open. A name that the job does not declare is left as it is."""
-        opened = self._with_values(url)
-        if _MEANINGFUL.findall(file_name(url)) != _MEANINGFUL.findall(file_name(opened)):
+        real_url = self._with_values(url)
+        find = _PARTITIONS_AND_EXTENSION.findall
+        if find(file_name(url)) != find(file_name(real_url)):
             raise JobError(
                 f"a variable in {url!r} hides a partition folder or the file's extension: write "
                 "that part into the URL itself"
             )
-        return opened
+        return real_url
 
-    def restored(self, listed: str, url: str) -> str:
+    def unexpanded(self, listed: str, url: str) -> str:
         """Put the variables of the input `url` back into the URL of a file that it names."""
         for variable in reversed(list(_VARIABLE.finditer(url))):
             written = url[: variable.end()]
-            if listed.startswith(opened := self._with_values(written)):
-                return written + listed.removeprefix(opened)
+            if listed.startswith(prefix := self._with_values(written)):
+                return written + listed.removeprefix(prefix)
         return listed
 
     @contextlib.contextmanager
-    def hiding(self, url: str) -> Iterator[None]:
+    def hiding_values(self, url: str) -> Iterator[None]:
         """Keep the values of the variables in `url` out of the block's errors."""
         try:
             yield

@@ -230,7 +230,7 @@ def with_inferred_types(last: Node, options: Options, how: dict[str, Any]) -> Op
 
 def url_variables_of(options: Options) -> AbstractContextManager[None]:
     """Return a context in which the URLs of inputs may use the variables of an action's `env`."""
-    return url_variables.using(variables.resolved(options.get("env", ())))
+    return url_variables.using_env(variables.resolved(options.get("env", ())))
 
 
 def run_options(last: Node, options: Options) -> dict[str, Any]:

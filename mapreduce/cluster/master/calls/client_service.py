@@ -188,7 +188,7 @@ class ClientService(Control):
     def _sealed(self, spec: JobSpec) -> Iterator[JobSpec]:
         """Hide the job's variables as `Vault.sealed` does, but let its inputs' URLs use them."""
         vault = self._dispatcher.vault
-        with vault.sealed(spec) as sealed, url_variables.using(vault.opened(sealed).env):
+        with vault.sealed(spec) as sealed, url_variables.using_env(vault.opened(sealed).env):
             yield sealed
 
     def _replacing_record(self, old: JobRecord, spec: JobSpec) -> JobRecord:
@@ -299,7 +299,7 @@ class ClientService(Control):
             spec = self._dispatcher.vault.opened(spec)
             self._check_needs(spec)
             arguments = before, run_id, self._scheduler, self._term, reuse_options
-            with url_variables.using(spec.env):
+            with url_variables.using_env(spec.env):
                 run = self._blocking(runs.plan, self._store, *arguments)
             if not self._dispatcher.save(name):
                 raise JobError(f"job {name!r} was removed meanwhile")
