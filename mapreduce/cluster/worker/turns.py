@@ -3,7 +3,8 @@
 import functools
 import os
 import time
-from typing import TYPE_CHECKING, NamedTuple
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from dynamo.errors import Unreachable
 from mapreduce.engine.plan.task_errors import FinalError
@@ -14,7 +15,8 @@ if TYPE_CHECKING:
 RETRY_S = 0.5
 
 
-class MastersTurns(NamedTuple):
+@dataclass(frozen=True)
+class MastersTurns:
     """A picklable `Reserve`. Like the rest of a job, its calls wait while no master leads."""
 
     masters: tuple[str, ...]

@@ -50,9 +50,13 @@ def _of_program() -> Site:
     token = _digest(multiprocessing.current_process().authkey)
     folder = f"{tempfile.gettempdir()}/mapreduce-limits-{token}"
     if multiprocessing.parent_process() is None:
-        pid = os.getpid()
-        atexit.register(lambda: os.getpid() == pid and shutil.rmtree(folder, ignore_errors=True))
+        atexit.register(_remove, folder, os.getpid())
     return Site(folder)
+
+
+def _remove(folder: str, owner: int) -> None:
+    if os.getpid() == owner:  # A forked process runs exit handlers too.
+        shutil.rmtree(folder, ignore_errors=True)
 
 
 def _digest(secret: bytes) -> str:
