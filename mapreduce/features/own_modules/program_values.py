@@ -91,7 +91,9 @@ def write(
                 if optional := writer.write_optional(name, prefix + name, current, math.inf):
                     context_values[prefix, name] = optional
         elif issubclass(type(value), threading.local):
-            if optional := writer.write_optional(name, prefix + name, {**vars(value)}, SMALL_BYTES):
+            # What the job's code assigns belongs to one thread, and may come from `env`.
+            given = {key: part for key, part in vars(value).items() if key not in writer.changed}
+            if optional := writer.write_optional(name, prefix + name, given, SMALL_BYTES):
                 context_values[prefix, name] = optional
         elif prefix + name not in found and not value_file.is_of_library(name, value):
             unnamed[prefix][name] = writer.write_optional(name, prefix + name, value, SMALL_BYTES)
@@ -135,7 +137,7 @@ class _Writer:
         self._file = file
         self._names = search.names
         self._held = search.held
-        self._changed = search.assigned()
+        self.changed = search.assigned()
         self._objects: list[Any] = []
         """The objects that `values` describe. Keeping them prevents the reuse of their ids."""
         self._indexes: dict[int, int] = {}
@@ -163,7 +165,7 @@ class _Writer:
         index = None if type(value) in ATOMS else self._indexes.get(id(value))
         if index is None:
             index = self._add(value, place, depth, total)
-        flags = name in self._changed, name in self._names
+        flags = name in self.changed, name in self._names
         return Slot(key, place.replace(":", ".", 1), index, name, *flags)
 
     def _add(self, value: Any, place: str, depth: int, total: int) -> int:
@@ -278,7 +280,7 @@ class _Writer:
         return slot
 
     def write_closure(self, prefix: str, wrapper: FunctionType) -> list[Slot]:
-        """Write all data in a closure, or none, because a flag may guard a part that can't go."""
+        """Write all data in a closure, or none, because a flag may guard an unpicklable part."""
         slots = [
             self.write_optional(name, prefix + name, value, SMALL_BYTES)
             for name, value in Parts(wrapper).items()
@@ -290,9 +292,7 @@ class _Writer:
         """Return whether the job's code uses a client, but doesn't change this setting itself."""
         *clients, setting = key.partition("[")[0].split(".")[1:]
         is_configured = setting == "bind" and "configure" in self._names
-        return (
-            self._names.issuperset(clients) and not is_configured and setting not in self._changed
-        )
+        return self._names.issuperset(clients) and not is_configured and setting not in self.changed
 
     def _add_attributes(
         self, described: Value, owner: Any, place: str, depth: int, names: Iterable[str]

@@ -103,7 +103,9 @@ class Setter:
             box: dict[str, Any] = {}
             if type(variable) is ContextVar and self._set_if_possible(box, slot):
                 variable.set(box[name])
-            is_local = isinstance(variable, threading.local) and self._is_programs(prefix + name)
+            is_local = isinstance(variable, threading.local) and self._takes_program_value(
+                prefix + name
+            )
             if is_local and self._set_if_possible(box, slot):
                 vars(variable).update(box[name])
 
@@ -112,11 +114,11 @@ class Setter:
             for wrapper in wrappers(prefix)[index : index + 1]:
                 parts = Parts(wrapper)
                 box = dict(parts)
-                for slot in slots if self._is_programs(prefix[:-1]) else ():
+                for slot in slots if self._takes_program_value(prefix[:-1]) else ():
                     if slot.key in box and self._set_if_possible(box, slot):
                         parts.write(slot.key, box[slot.key])
 
-    def _is_programs(self, place: str) -> bool:
+    def _takes_program_value(self, place: str) -> bool:
         """Return whether a variable takes the program's value, because `env` has not set it."""
         return not env_flow.includes(self._from_env, place)
 
@@ -128,7 +130,7 @@ class Setter:
         loads_itself = None in empty.values() and "True" in outlines
         for name, slot in slots.items():
             is_kept = loads_itself and name in empty
-            if slot and not is_kept and self._is_programs(prefix + name):
+            if slot and not is_kept and self._takes_program_value(prefix + name):
                 self._set_if_possible(owner, slot)
 
     def _set_if_possible(self, owner: Any, slot: Slot) -> bool:
@@ -147,7 +149,7 @@ class Setter:
             return
         for name in (self._contents.names & vars(owner).keys()) - self._contents.defined[prefix]:
             is_code = name.startswith("__") or issubclass(type(vars(owner)[name]), trees.CODE)
-            if not is_code and self._is_programs(prefix + name):
+            if not is_code and self._takes_program_value(prefix + name):
                 put(owner, name, MISSING)
 
     def _merge(self, from_env: dict[Variable, Slot]) -> None:

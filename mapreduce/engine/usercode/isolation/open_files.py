@@ -8,6 +8,7 @@ import contextlib
 import io
 import itertools
 import os
+from collections import deque
 from collections.abc import Iterable, Iterator
 from types import ModuleType
 from typing import Any
@@ -21,6 +22,7 @@ MAX_PARTS = 1000
 """A larger collection is taken for data, and is not searched for files."""
 
 _BUFFERED = io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom
+_SIZED: tuple[Any, ...] = dict, list, tuple, set, frozenset, deque
 
 
 def flush(values: Iterable[Any]) -> list[io.IOBase]:
@@ -41,20 +43,25 @@ def shared_with_tasks(values: Iterable[Any]) -> Iterator[None]:
     at_end = []
     for file in flush(values):
         with contextlib.suppress(ValueError):  # It has no descriptor.
-            if os.lseek(file.fileno(), 0, os.SEEK_CUR) == os.fstat(file.fileno()).st_size:
-                at_end.append(file)
+            if (size := _size(file)) == os.lseek(file.fileno(), 0, os.SEEK_CUR):
+                at_end.append((file, size))
     try:
         yield
     finally:
-        for file in at_end:
+        for file, size in at_end:
             with contextlib.suppress(ValueError, OSError):  # It is closed or compressed.
-                file.seek(0, os.SEEK_END)
+                if _size(file) > size:  # Otherwise its buffer may contain unread lines.
+                    file.seek(0, os.SEEK_END)
+
+
+def _size(file: io.IOBase) -> int:
+    return os.fstat(file.fileno()).st_size
 
 
 def _searched(level: list[Any]) -> Iterator[Any]:
     budget = 10 * MAX_PARTS
     for part in level:
-        size = len(part) if issubclass(type(part), dict | list | set | tuple) else 1
+        size = next((kind.__len__(part) for kind in _SIZED if issubclass(type(part), kind)), 1)
         if size <= min(MAX_PARTS, budget) and not issubclass(type(part), (*CODE, ModuleType)):
             budget -= size
             yield part

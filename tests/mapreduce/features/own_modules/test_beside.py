@@ -215,6 +215,26 @@ def test_attributes_of_a_thread_local_reach_tasks(module):
     units.database().close()
 
 
+def test_tasks_fill_a_lazy_thread_local_from_their_own_env(module, monkeypatch):
+    monkeypatch.setenv("STAGE", "test")
+    stages = module("stages", """
+        import os, threading
+        local = threading.local()
+        def stage(_):
+            if not hasattr(local, "stage"): local.stage = os.environ["STAGE"]
+            return local.stage
+    """)  # fmt: skip
+    assert stages.stage(0) == "test"
+    assert mapped(stages.stage, env={"STAGE": "production"}) == ["production"]
+
+
+def test_program_goes_on_reading_a_file_that_is_open_for_writing_too(module):
+    Path("todo").write_text("a\nb\n")
+    todo = module("todo", "file = open('todo', 'r+')\ndef work(number): return number")
+    with todo.file:
+        assert [line for line in todo.file if mapped(todo.work)] == ["a\n", "b\n"]
+
+
 def test_state_of_decorators_reaches_tasks_unless_it_comes_from_env(module, monkeypatch):
     monkeypatch.setenv("FACTOR", "1")
     prices = module("prices", """
