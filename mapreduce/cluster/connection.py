@@ -53,15 +53,14 @@ SLOW_CALLS = (
     "clear_cache",
 )
 READ_TIMEOUT_S = 3.0
-"""The timeout for `READ_ONLY_CALLS` if there are several masters. It is short so that a client
+"""The timeout for `REPEATABLE_CALLS` if there are several masters. It is short so that a client
 soon moves on from a paused master."""
 LEADER_TIMEOUT_S = 1.0
 """The timeout for asking a master whether it is the leader."""
-READ_ONLY_CALLS = (
+REPEATABLE_CALLS = (
     "job_status", "await_job", "jobs", "await_workers", "scoreboard", "output", "history",
     "latest_tasks", "list_jobs", "reserve_turns",
 )  # fmt: skip
-"""The calls that are safe to repeat."""
 RETRY_S = 0.1
 
 Record = dict[str, Any]
@@ -276,7 +275,7 @@ class Connection:
                     continue
                 except _TermOver:
                     any_listens = True
-                    failure = Unreachable if method in READ_ONLY_CALLS else Unanswered
+                    failure = Unreachable if method in REPEATABLE_CALLS else Unanswered
                     continue
                 except (_NotLeading, _TimedOut, _Disconnected) as error:
                     any_listens = True
@@ -323,7 +322,7 @@ class Connection:
         """
         leader = ""
         if len(self.addresses) > 1 or route.is_forwarded:
-            if method in READ_ONLY_CALLS:
+            if method in REPEATABLE_CALLS:
                 return self._call_one(route, method, args, READ_TIMEOUT_S)
             info = self._call_one(route, "leader", (), LEADER_TIMEOUT_S)
             if not info["leads"]:
@@ -339,7 +338,7 @@ class Connection:
         except Replaced:
             problem = f"did not answer {method} before another master took over from {leader}"
         except _Disconnected:
-            if method in READ_ONLY_CALLS:
+            if method in REPEATABLE_CALLS:
                 raise
             problem = f"ended before it answered {method}"
         raise Unanswered(

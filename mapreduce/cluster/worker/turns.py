@@ -6,8 +6,8 @@ import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from dynamo.errors import Unreachable
-from mapreduce.engine.plan.task_errors import FinalError
+from dynamo.errors import DynamoError, Unreachable
+from mapreduce.engine.plan.task_errors import FinalError, TaskError
 
 if TYPE_CHECKING:
     from mapreduce.cluster.connection import Connection
@@ -32,6 +32,8 @@ class MastersTurns:
                 return _connection(self, os.getpid()).reserve_turns(name, interval_s, count)
             except Unreachable:
                 time.sleep(RETRY_S)
+            except DynamoError as error:  # No item may be rejected for this.
+                raise TaskError(f"the master gives a RateLimit no turns: {error}") from error
 
 
 @functools.cache

@@ -12,6 +12,7 @@ undone. So an outdated result is recomputed in a new process.
 import contextlib
 import gc
 import inspect
+import pickle
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -297,7 +298,11 @@ def _reach(call: _Call) -> "Reach":
 
 
 def _key(reach: "Reach") -> object:
-    return frozenset(reach.ingredients.items())
+    from mapreduce.features.rate_limits.limit import RateLimit  # few programs need it
+
+    # Fingerprints ignore rate limits, but a kept client must not go on with a former one.
+    limits = [pickle.dumps(part) for part in reach.objects if type(part) is RateLimit]
+    return frozenset(reach.ingredients.items()), *limits
 
 
 def _described(call: _Call) -> KeptFunction:

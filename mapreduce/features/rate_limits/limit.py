@@ -4,6 +4,7 @@ import contextlib
 import math
 import numbers
 import os
+import random
 import sys
 import threading
 import time
@@ -17,7 +18,6 @@ from weakref import WeakKeyDictionary
 from mapreduce.engine.plan.call_counters import WAITED_MS
 from mapreduce.engine.plan.task_errors import FinalError
 from mapreduce.engine.usercode import current
-from mapreduce.engine.usercode.isolation import pools
 from mapreduce.errors import JobError
 from mapreduce.features.rate_limits import sites
 from mapreduce.features.rate_limits.schedule import HORIZON_S, LATE_S
@@ -26,6 +26,7 @@ USED_SHARE = 0.95
 """The part of the rate that is used. The rest absorbs jitter."""
 _TASKS_BEGIN_IN = "mapreduce.executor.handlers"
 
+_random = random.SystemRandom()  # It leaves the seeded numbers of a task alone.
 _open_blocks = ContextVar("open_blocks", default=0)
 """The number of `with` blocks of limits that surround the running code."""
 _created: WeakKeyDictionary[ModuleType, tuple[object, int]] = WeakKeyDictionary()
@@ -121,6 +122,7 @@ class _Line:
         self._count = 1
         self._last_turn = self._ask_at = 0.0
         self._asking_s = math.inf
+        """How long the last request for turns took."""
 
     def take(self) -> float | None:
         """Use a turn and return 0, or return the seconds to sleep, or None if `refill` is due."""
@@ -141,10 +143,11 @@ class _Line:
         self._count = count = max(1, min(count, int(LATE_S / self._interval_s)))
         delay_s = self._site.reserve(self._name, self._interval_s, count)
         first = time.monotonic() + delay_s
-        usual_s, self._asking_s = self._asking_s, time.monotonic() - asked_at
+        previous_s, self._asking_s = self._asking_s, time.monotonic() - asked_at
         if delay_s > HORIZON_S:
-            self._ask_at = first - HORIZON_S
-        elif self._asking_s <= usual_s + self._late_s:  # A late answer may name turns of the past.
+            # Many processes may wait, and must not all ask for every turn.
+            self._ask_at = first - HORIZON_S * _random.uniform(0.25, 1)
+        elif self._asking_s <= previous_s + self._late_s:  # A late answer may name past turns.
             self._turns.extend(first + index * self._interval_s for index in range(count))
             self._last_turn = self._turns[-1]
 
@@ -155,13 +158,11 @@ os.register_at_fork(after_in_child=_lines.clear)
 
 
 def _line(limit: RateLimit, loop: Any) -> _Line:
-    if pools.is_in_spawned_process:
-        raise JobError("a task's spawned process can't share a RateLimit: use threads instead")
     if loop not in _lines:
         for closed in [other for other in list(_lines) if other and other.is_closed()]:
             _lines.pop(closed, None)
     lines = _lines.setdefault(loop, {})
-    site = sites.current()
+    site = sites.of_call()
     if (key := (site, limit._name, limit._interval_s * site.shares)) not in lines:
         lock = sys.modules["asyncio"].Lock() if loop else threading.Lock()
         lines.setdefault(key, _Line(*key, lock))

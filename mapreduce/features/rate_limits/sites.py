@@ -16,7 +16,8 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from mapreduce.engine.plan.specs import JobSpec, SubjobSpec
-from mapreduce.engine.plan.task_errors import TaskError
+from mapreduce.engine.plan.task_errors import FinalError, TaskError
+from mapreduce.engine.processes import killing
 from mapreduce.features.rate_limits.schedule import Reserve, reserve_in_folder
 
 
@@ -40,7 +41,11 @@ class Site(NamedTuple):
 _of_task: Site | None = None
 
 
-def current() -> Site:
+def of_call() -> Site:
+    if not _of_task and killing.MARK in os.environ:
+        raise FinalError(
+            "a process that a task starts can't share a RateLimit: use threads instead"
+        )
     return _of_task or _of_program()
 
 
@@ -65,8 +70,11 @@ def _digest(secret: bytes) -> str:
 
 def with_program(spec: JobSpec, *, is_local: bool) -> JobSpec:
     """Tell a job's tasks whose limits they use. Other users may read a cluster's spec."""
-    program = current().program
-    name = program if is_local else _digest(os.fsencode(program))
+    site = _of_task or _of_program()
+    if site.shared:  # A task of a cluster starts this job, whose local tasks reach no master.
+        name = "" if is_local else site.program
+    else:
+        name = site.program if is_local else _digest(os.fsencode(site.program))
     return replace(spec, code=replace(spec.code, program=name))
 
 

@@ -488,5 +488,5 @@ class TestAnyClient:
             "workers", "leader",
             "report", "kill_task", "pause_job", "resume_job", "remove_job", "drain_worker",
             "history", "submit_job", "await_job", "await_workers", "scoreboard", "latest_tasks",
-            "relay", "describe", "forward", "call_for", "hand_over",
+            "relay", "describe", "forward", "call_for", "hand_over", "reserve_turns",
         }  # fmt: skip

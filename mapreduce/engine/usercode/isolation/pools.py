@@ -28,8 +28,6 @@ globals().update(_loaded)
 """
 _JOB_FILE = "job.msgpack"
 
-is_in_spawned_process = False
-
 
 @contextlib.contextmanager
 def code_importable(
@@ -58,8 +56,6 @@ def code_importable(
 
 def load_beside(loader: str) -> dict[str, Any]:
     """Load the job's code in a pool's child process, and return the globals of its `__main__`."""
-    global is_in_spawned_process
-    is_in_spawned_process = True
     data = Path(loader).with_name(_JOB_FILE).read_bytes()
     program = loading.load(*msgspec.msgpack.decode(data, type=tuple[JobSpec, bytes, str]))
     sending.apply(program.settings, contextlib.ExitStack())  # This process runs no other job.

@@ -1,13 +1,15 @@
 """Real tasks share a limit. A busy machine only delays calls, so the tests check lower bounds."""
 
 import asyncio
+import multiprocessing
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
-from mapreduce import Cluster, Dataset, RateLimit
+from mapreduce import Cluster, Dataset, RateLimit, end_processes, per_process
 from mapreduce.engine.plan.task_errors import FinalError
 from mapreduce.errors import JobFailed
 from mapreduce.features.rate_limits.schedule import LATE_S
@@ -81,7 +83,7 @@ def test_waiting_does_not_count_for_the_time_limit_but_a_hanging_call_does(capsy
 
     def hang(_):
         with limit:
-            time.sleep(600)
+            threading.Event().wait()
 
     with pytest.raises(JobFailed, match="time limit"):
         Dataset.range(1).map(hang).collect(time_limit_s=1, max_attempts=1)
@@ -101,6 +103,28 @@ def test_a_task_may_import_a_limit_but_not_create_one(tmp_path, monkeypatch):
         creating = Dataset.range(1).map(lambda _: RateLimit(1), on_error="reject")
         with pytest.raises(error, match="create it beforehand"):
             creating.collect(runner=runner)
+
+
+def test_a_spawned_process_of_a_task_is_refused():
+    limit = RateLimit(20)
+
+    def spawn(_):
+        with multiprocessing.get_context("spawn").Pool(1) as pool:
+            pool.apply(RateLimit.__enter__, (limit,))
+
+    with pytest.raises(JobFailed, match="use threads instead"):
+        Dataset.range(1).map(spawn, on_error="reject").collect()
+
+
+def test_a_kept_client_gets_the_programs_new_limit():
+    def interval_s(limit):
+        client = per_process(keep=True)(lambda: {"limit": limit})
+        return Dataset.range(1).map(lambda _: client()["limit"]._interval_s).collect(processes=1)
+
+    try:
+        assert interval_s(RateLimit(20)) < interval_s(RateLimit(5))
+    finally:
+        end_processes()
 
 
 def test_another_limit_and_rate_keep_reuse():

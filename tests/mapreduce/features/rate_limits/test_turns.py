@@ -4,6 +4,7 @@ import copy
 import heapq
 import importlib
 import pickle
+import random
 import sys
 import types
 from bisect import bisect_left
@@ -26,6 +27,8 @@ class World:
         clock = types.SimpleNamespace(monotonic=lambda: self.now)
         for module in limit, schedule:
             monkeypatch.setattr(module, "time", clock)
+        monkeypatch.setattr(limit, "_random", random.Random(0))
+        self.requests = 0
         self.schedule = schedule.Schedule(lambda interval_s: 0.0)
 
     def start(self, rate, processes, call_s=0.0):
@@ -36,6 +39,7 @@ class World:
 
     def _reserve(self, *request):
         delay_s = self.schedule.reserve(*request)
+        self.requests += 1
         self.now += self.asking_s
         return delay_s
 
@@ -101,6 +105,13 @@ def test_no_burst_follows_a_fault(world, rate, fault):
     assert len(world.calls) - before >= 0.85 * rate * seconds
     assert world.most_within(1) <= rate
     assert world.most_within(0.1) <= rate / 8 + 1
+
+
+def test_each_of_many_waiting_processes_asks_about_once_a_second(world):
+    world.start(20, 200)
+    world.run(20)
+    assert len(world.calls) >= 0.85 * 20 * 20
+    assert world.requests < 2 * 200 * 20
 
 
 def test_waiting_counts_only_while_no_limited_call_runs(monkeypatch):

@@ -1,5 +1,6 @@
 """The cluster's reuse cache on a memory store: limits, and eviction during a look-up."""
 
+import contextlib
 import itertools
 import re
 import threading
@@ -234,7 +235,8 @@ def test_killed_run_stops_restoring_cached_parts() -> None:
 def test_slow_cache_lookups_do_not_exhaust_the_masters_threads() -> None:
     store, threads, go_on = MemoryStore(), Threads(1), threading.Event()
     keeper = SimpleNamespace(limits=LIMITS)
-    leader = SimpleNamespace(store=store, threads=threads, cache_keeper=keeper)
+    vault = SimpleNamespace(url_variables_of=lambda spec: contextlib.nullcontext())
+    leader = SimpleNamespace(store=store, threads=threads, cache_keeper=keeper, vault=vault)
     drivers = [RunDriver(leader, SimulatedRun(store, name).run) for name in "ab"]
     slow = UseCache(lambda _: go_on.wait(DEADLINE_S))
     look_ups = [gevent.spawn(driver.perform, slow) for driver in drivers]
