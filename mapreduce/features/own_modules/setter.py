@@ -103,9 +103,8 @@ class Setter:
             box: dict[str, Any] = {}
             if type(variable) is ContextVar and self._set_if_possible(box, slot):
                 variable.set(box[name])
-            is_local = isinstance(variable, threading.local) and self._takes_program_value(
-                prefix + name
-            )
+            place = prefix + name
+            is_local = isinstance(variable, threading.local) and self._takes_program_value(place)
             if is_local and self._set_if_possible(box, slot):
                 vars(variable).update(box[name])
 

@@ -27,8 +27,8 @@ USED_SHARE = 0.95
 _TASKS_BEGIN_IN = "mapreduce.executor.handlers"
 
 _random = random.SystemRandom()  # It leaves the seeded numbers of a task alone.
-_open_blocks = ContextVar("open_blocks", default=0)
-"""The number of `with` blocks of limits that surround the running code."""
+_blocks: ContextVar[tuple[list["RateLimit"], ...]] = ContextVar("blocks", default=())
+"""For each open `with` block, the limits whose call may not have begun yet."""
 _created: WeakKeyDictionary[ModuleType, tuple[object, int]] = WeakKeyDictionary()
 """The spec of each module, and the number of limits that its import has created."""
 
@@ -65,27 +65,32 @@ class RateLimit:
 
     def __enter__(self) -> None:
         line = _line(self, None)
-        with _waiting(), line.lock:
-            while (delay_s := line.take()) != 0:
-                if delay_s is None:
-                    line.refill()
-                else:
-                    time.sleep(delay_s)
+        with _waiting(self) as limits:
+            with line.lock:
+                while (delay_s := line.take()) != 0:
+                    if delay_s is None:
+                        line.refill()
+                    else:
+                        time.sleep(delay_s)
+            while len(limits) > 1 and (delay_s := _take_together(limits)):
+                time.sleep(delay_s)
 
     async def __aenter__(self) -> None:
         import asyncio  # most jobs never need it
 
         line = _line(self, asyncio.get_running_loop())
-        with _waiting():
+        with _waiting(self) as limits:
             async with line.lock:
                 while (delay_s := line.take()) != 0:
                     if delay_s is None:
                         await asyncio.to_thread(line.refill)
                     else:
                         await asyncio.sleep(delay_s)
+            while len(limits) > 1 and (delay_s := await asyncio.to_thread(_take_together, limits)):
+                await asyncio.sleep(delay_s)
 
     def __exit__(self, *error: object) -> None:
-        _open_blocks.set(_open_blocks.get() - 1)
+        _blocks.set(_blocks.get()[:-1])
         sites.waits.add(running=-1)
 
     async def __aexit__(self, *error: object) -> None:
@@ -169,15 +174,37 @@ def _line(limit: RateLimit, loop: Any) -> _Line:
     return lines[key]
 
 
+_taking_together: dict[int, Any] = {}
+"""A lock for each process, because a fork may copy one that is held."""
+
+
+def _take_together(limits: list[RateLimit]) -> float:
+    """Take a turn of all nested limits at one moment and return 0, or return the seconds to sleep.
+
+    Calls that have waited for an inner limit may leave in a burst, as seen by an outer one. So they
+    also need turns from a second schedule of each limit, which are reserved only once all are free.
+    """
+    site = sites.of_call()
+    intervals = {f"{one._name}.{len(limits)}": one._interval_s * site.shares for one in limits}
+    with _taking_together.setdefault(os.getpid(), threading.Lock()):
+        if (delay_s := max(site.reserve(*item, 0) for item in intervals.items())) > 0:
+            return delay_s
+        delay_s = max(site.reserve(*item, 1) for item in intervals.items())
+        return delay_s if delay_s > LATE_S / 2 else 0  # Another process may have been quicker.
+
+
 @contextlib.contextmanager
-def _waiting() -> Iterator[None]:
-    """Account for a wait, after which the block of a limit begins unless the wait has failed."""
-    outer, began = _open_blocks.get(), time.monotonic()
-    sites.waits.add(waiting=1, running=-outer)
+def _waiting(limit: RateLimit) -> Iterator[list[RateLimit]]:
+    """Account for a wait, and then open the limit's block. Yield all limits of the next call."""
+    outer, began = _blocks.get(), time.monotonic()
+    limits = [*outer[-1], limit] if outer else [limit]
+    if outer:
+        outer[-1].clear()
+    sites.waits.add(waiting=1, running=-len(outer))
     try:
-        yield
+        yield limits
     finally:
-        sites.waits.add(waiting=-1, running=outer)
+        sites.waits.add(waiting=-1, running=len(outer))
     current.count_in_task(WAITED_MS, math.ceil((time.monotonic() - began) * 1000))
     sites.waits.add(running=1)
-    _open_blocks.set(outer + 1)
+    _blocks.set((*outer, limits))

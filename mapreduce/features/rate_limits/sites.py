@@ -43,9 +43,7 @@ _of_task: Site | None = None
 
 def of_call() -> Site:
     if not _of_task and killing.MARK in os.environ:
-        raise FinalError(
-            "a process that a task starts can't share a RateLimit: use threads instead"
-        )
+        raise FinalError("a process that a task starts can't share a RateLimit: use threads")
     return _of_task or _of_program()
 
 

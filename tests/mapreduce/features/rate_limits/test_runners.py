@@ -74,6 +74,21 @@ def test_threads_and_event_loops_share_a_limit_outside_of_jobs():
     assert are_spaced(began, times, 50)
 
 
+def test_calls_that_queue_at_an_inner_limit_keep_to_the_outer_one():
+    total, hosts = RateLimit(40), {"fast": RateLimit(1000), "slow": RateLimit(5)}
+
+    async def call(host):
+        async with hosts[host], total:
+            return time.monotonic()
+
+    async def gathered():
+        return await asyncio.gather(*map(call, ["fast"] * 40 + ["slow"] * 6))
+
+    began = time.monotonic()
+    slow = asyncio.run(gathered())[41:]
+    assert are_spaced(began + 1, slow, 5)
+
+
 def test_waiting_does_not_count_for_the_time_limit_but_a_hanging_call_does(capsys):
     limit = RateLimit(1, per_s=2)
     call, _ = callers(limit)
@@ -112,7 +127,7 @@ def test_a_spawned_process_of_a_task_is_refused():
         with multiprocessing.get_context("spawn").Pool(1) as pool:
             pool.apply(RateLimit.__enter__, (limit,))
 
-    with pytest.raises(JobFailed, match="use threads instead"):
+    with pytest.raises(JobFailed, match="use threads"):
         Dataset.range(1).map(spawn, on_error="reject").collect()
 
 
