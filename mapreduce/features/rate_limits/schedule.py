@@ -60,10 +60,11 @@ def after_takeover() -> Schedule:
 def reserve_in_folder(folder: str, name: str, interval_s: float, count: int) -> float:
     """Reserve turns through a locked file. All processes of a machine share the monotonic clock."""
     Path(folder).mkdir(0o700, exist_ok=True)
-    with open(os.open(Path(folder, name), os.O_RDWR | os.O_CREAT), "r+b", buffering=0) as file:  # noqa: PTH123
+    descriptor = os.open(Path(folder, name), os.O_RDWR | os.O_CREAT, 0o600)
+    with open(descriptor, "r+b", buffering=0) as file:  # noqa: PTH123
         fcntl.flock(file, fcntl.LOCK_EX)
         (free_at,) = _TIME.unpack(file.read(_TIME.size) or _TIME.pack(0))
         delay_s, free_at = _reserved(free_at, time.monotonic(), interval_s * count)
-        os.pwrite(file.fileno(), _TIME.pack(free_at), 0)
+        os.pwrite(descriptor, _TIME.pack(free_at), 0)
         fcntl.flock(file, fcntl.LOCK_UN)  # A process that is forked meanwhile would keep the lock.
         return delay_s
