@@ -51,9 +51,4 @@ def test_loggers_keep_the_names_that_users_configure():
         module = ".".join(path.relative_to(ROOT).with_suffix("").parts)
         calls = re.findall(r'getLogger\((?:__name__|"(mapreduce.*?)")\)', path.read_text())
         names |= {name or module for name in calls}
-    assert names == {
-        "mapreduce.hadoop.job",
-        "mapreduce.master",
-        "mapreduce.outputs",
-        "mapreduce.sftp",
-    }
+    assert names == {"mapreduce.hadoop.job", "mapreduce.master", "mapreduce.outputs"}

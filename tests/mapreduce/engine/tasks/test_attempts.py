@@ -12,6 +12,7 @@ from dynamo import files
 from dynamo.store import MemoryStore
 from mapreduce.data import inputs
 from mapreduce.data.inputs import InputSpec
+from mapreduce.data.inputs.reader import Sources
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.specs import ReduceTask, TaskResult, TaskSpec
@@ -196,7 +197,7 @@ def test_stored_parquet_file_is_divided_into_row_groups_for_sampling() -> None:
     task = SimpleNamespace(
         input=given,
         map_task=SimpleNamespace(split=split),
-        environment=SimpleNamespace(store=bench.store, folder=""),
+        environment=SimpleNamespace(sources=lambda: Sources(bench.store), folder=""),
     )
     groups = map(parquet.read_metadata(content).row_group, range(3))
     starts = [group.column(0).dictionary_page_offset for group in groups]
