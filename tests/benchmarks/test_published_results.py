@@ -36,6 +36,7 @@ def test_chart_rejects_a_ratio_outside_its_axis():
         chart.draw([chart.Comparison("a sort", "GNU sort", 2, 1, 1000)])
 
 
-def test_readme_speed_rows_match_the_benchmark_summary(rows):
+def test_benchmark_summary_repeats_no_row_of_the_readme(rows):
     summary = chart.comparisons(SUMMARY.read_text("utf-8"), "Compared with other tools")
-    assert set(rows) <= set(summary)
+    assert summary
+    assert {(row.work, row.tool) for row in rows}.isdisjoint((r.work, r.tool) for r in summary)
