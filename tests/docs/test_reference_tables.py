@@ -19,7 +19,7 @@ INTERNAL_VARIABLES = {
 """Environment variables that the package sets for its own processes, and doesn't document."""
 THIRD_PARTY_VARIABLES = re.compile(
     r"(JAVA|PIP|PYSPARK|SLURM|SPARK|UV|XDG_CONFIG)_\w+"
-    r"|FORCE_COLOR|TTY_COMPATIBLE|LD_PRELOAD|PYTHONPATH|TZ"
+    r"|FORCE_COLOR|TTY_COMPATIBLE|LD_PRELOAD|PYTHONPATH|TZ|TZDIR|LC_CTYPE"
 )
 
 

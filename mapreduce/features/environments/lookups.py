@@ -1,7 +1,7 @@
 """Observes lookups of environment variables, and fails a task that lacks one of its program's.
 
 After `load_dotenv()`, the program has variables that a task on a cluster lacks. There
-`os.getenv("CURRENCY", "USD")` would silently return the default.
+`os.getenv(name, default)` would silently return the default.
 """
 
 import contextlib
