@@ -125,7 +125,7 @@ def serve(
     exported.add(worker_metrics.METRICS, worker.status)
     for number in (signal.SIGTERM, signal.SIGINT):
         gevent.signal_handler(number, worker.stop)
-    worker.run(turns, has_joined=has_joined, idle_exit_s=idle_exit_s)
+    worker.run(has_joined=has_joined, idle_exit_s=idle_exit_s, turns=turns)
 
 
 class TaskServer:
@@ -221,12 +221,16 @@ class TaskServer:
         }
 
     def run(
-        self, turns: MastersTurns, *, has_joined: bool = False, idle_exit_s: float | None = None
+        self,
+        *,
+        has_joined: bool = False,
+        idle_exit_s: float | None = None,
+        turns: MastersTurns | None = None,
     ) -> None:
         """Run tasks until `stop` is called, or until the worker has been idle for `idle_exit_s`.
 
         Then end all child processes and send a last report. `has_joined` means that the worker
-        is not in cluster.ini, so masters forget it once it is gone.
+        is not in cluster.ini, so masters forget it once it is gone. `turns` serves rate limits.
         """
         self._has_joined = has_joined
         watching = gevent.spawn(self._fitness.watch)
