@@ -17,16 +17,13 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import IO, Annotated
 
 import msgspec
 
 from dynamo.errors import UNDECODABLE, ConfigError
 from dynamo.system import lookup
 from dynamo.system.atomic import replacing
-
-if TYPE_CHECKING:
-    import zipfile
 
 FOLDER = "keys"
 """The default folder of the servers' key, beside cluster.ini."""
@@ -151,16 +148,20 @@ def decode(data: bytes) -> KeyFile | None:
         return None
 
 
-def is_key_file(file: "Path | zipfile.Path") -> bool:
+def is_key_file(file: Path) -> bool:
     """Return whether a file is an access key, which must not be sent along with other files."""
     try:
-        if isinstance(file, Path) and not lookup.is_file(file):  # a pipe can be read only once
+        if not lookup.is_file(file):  # a pipe can be read only once
             return False
         with file.open("rb") as contents:
-            head = contents.read(_HEAD_BYTES)
-            return b'"secret"' in head and decode(head + contents.read(_MAX_FILE_BYTES)) is not None
+            return is_key(contents)
     except OSError:  # a file that can't be read can't be sent either
         return False
+
+
+def is_key(contents: IO[bytes]) -> bool:
+    head = contents.read(_HEAD_BYTES)
+    return b'"secret"' in head and decode(head + contents.read(_MAX_FILE_BYTES)) is not None
 
 
 def _is_too_permissive(mode: int, owner: int) -> bool:

@@ -6,6 +6,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from dynamo import keyfiles
+from dynamo.system import lookup
+from mapreduce.data.held_files import open_safely
 from mapreduce.errors import JobError
 
 
@@ -19,10 +21,14 @@ def check(sent: Iterable[Path]) -> None:
 
 
 def _keys_in(file: Path) -> Iterator[str]:
-    if keyfiles.is_key_file(file):
-        yield str(file)
+    if not lookup.is_file(file):  # A pipe can be read only once.
+        return
     # Most files are no zip files. A corrupt or encrypted one raises errors of many classes.
-    with contextlib.suppress(Exception), zipfile.ZipFile(file) as archive:
-        for name in archive.namelist():
-            if keyfiles.is_key_file(zipfile.Path(archive, name)):
-                yield f"{file.name}/{name}"
+    with contextlib.suppress(Exception), open_safely(file) as contents:
+        if keyfiles.is_key(contents):
+            yield str(file)
+        with zipfile.ZipFile(contents) as archive:
+            for name in archive.namelist():
+                with archive.open(name) as member:
+                    if keyfiles.is_key(member):
+                        yield f"{file.name}/{name}"
