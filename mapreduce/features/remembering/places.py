@@ -222,10 +222,13 @@ def in_task(
     spec: JobSpec, scratch: Path, store: Store | None, *, is_remote: bool
 ) -> Iterator[None]:
     """Make remembered functions follow a job's rules during the block. See `Site`."""
-    if store is not None:
+    sets_variable = store is not None and _IN_CLUSTER_TASK not in os.environ
+    if sets_variable:
         os.environ[_IN_CLUSTER_TASK] = "1"
     _sites.append(site := Site(spec.code, str(scratch), store, is_remote=is_remote))
     try:
         yield
     finally:
         _sites.remove(site)
+        if sets_variable:
+            os.environ.pop(_IN_CLUSTER_TASK, None)
