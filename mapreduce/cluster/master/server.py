@@ -53,9 +53,8 @@ CALLS_OF_USERS = {
     "scoreboard cache_usage list_jobs",
     Role.USER: "submit_job new_job replace_job run_job kill_job kill_task pause_job resume_job "
     "remove_job run_job_with interrupt_job preview_job preview_run clear_cache resubmit_job "
-    "interrupt_run",
+    "interrupt_run reserve_turns",
     Role.ADMIN: "drain_worker",
-    Role.SERVER: "reserve_turns",
 }
 """The methods of `ClientService` that are served, by the role that they need."""
 FORWARDED = frozenset(["leader", *" ".join(CALLS_OF_USERS.values()).split()])

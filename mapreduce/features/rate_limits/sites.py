@@ -6,19 +6,27 @@ import functools
 import hashlib
 import multiprocessing
 import os
+import pickle
 import shutil
 import tempfile
 import threading
 import time
+import uuid
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from dynamo.errors import DynamoError, Unreachable
+from dynamo.system import atomic
 from mapreduce.engine.plan.specs import JobSpec, SubjobSpec
 from mapreduce.engine.plan.task_errors import FinalError, TaskError
 from mapreduce.engine.processes import killing
 from mapreduce.features.rate_limits.schedule import Reserve, reserve_in_folder
+
+_RETRY_S = 0.5
+_MASTERS_SUFFIX = ".masters"
 
 
 class Site(NamedTuple):
@@ -30,12 +38,30 @@ class Site(NamedTuple):
     """The number of schedules among which each rate is divided."""
 
     def reserve(self, name: str, interval_s: float, count: int) -> float:
-        if self.shared:
-            return self.shared(f"{self.program}/{name}", interval_s, count)
-        try:
-            return reserve_in_folder(self.program, name, interval_s, count)
-        except OSError as error:  # No item may be rejected for this.
-            raise TaskError(f"a RateLimit can't keep its turns in TMPDIR: {error}") from error
+        """Reserve turns. Like the rest of a cluster's job, a call waits while no master leads."""
+        while True:
+            try:
+                if self.shared:
+                    return self.shared(f"{self.program}/{name}", interval_s, count)
+                if masters := self._awaited_masters():
+                    return masters(f"{self.name_on_cluster}/{name}", interval_s, count)
+                return reserve_in_folder(self.program, name, interval_s, count)
+            except Unreachable:
+                time.sleep(_RETRY_S)
+            except (OSError, DynamoError) as error:  # No item may be rejected for this.
+                raise TaskError(f"a RateLimit can't reserve a turn: {error}") from error
+
+    @property
+    def name_on_cluster(self) -> str:
+        """A name that doesn't reveal the folder, because other users may read a job's spec."""
+        return self.program if self.shared else _digest(os.fsencode(self.program))
+
+    def _awaited_masters(self) -> Reserve | None:
+        for path in sorted(Path(self.program).glob(f"*{_MASTERS_SUFFIX}")):
+            with contextlib.suppress(FileNotFoundError):  # That job has just ended.
+                masters: Reserve = pickle.loads(path.read_bytes())
+                return masters
+        return None
 
 
 _of_task: Site | None = None
@@ -67,13 +93,25 @@ def _digest(secret: bytes) -> str:
 
 
 def with_program(spec: JobSpec, *, is_local: bool) -> JobSpec:
-    """Tell a job's tasks whose limits they use. Other users may read a cluster's spec."""
+    """Tell a job's tasks whose limits they use."""
     site = _of_task or _of_program()
-    if site.shared:  # A task of a cluster starts this job, whose local tasks reach no master.
-        name = "" if is_local else site.program
-    else:
-        name = site.program if is_local else _digest(os.fsencode(site.program))
+    local_name = "" if site.shared else site.program  # A task's local tasks reach no master.
+    name = local_name if is_local else site.name_on_cluster
     return replace(spec, code=replace(spec.code, program=name))
+
+
+@contextlib.contextmanager
+def awaiting_cluster(masters: Reserve) -> Iterator[None]:
+    """Let a cluster hand out the turns of this machine's calls too, during the block."""
+    site = _of_task or _of_program()
+    with contextlib.ExitStack() as stack:
+        if not site.shared:
+            path = Path(site.program, uuid.uuid4().hex + _MASTERS_SUFFIX)
+            with contextlib.suppress(OSError):  # Then no call can reserve a turn in the folder.
+                path.parent.mkdir(0o700, exist_ok=True)
+                atomic.write(path, pickle.dumps(masters))
+                stack.callback(path.unlink, missing_ok=True)
+        yield
 
 
 @contextlib.contextmanager

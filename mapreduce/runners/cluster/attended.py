@@ -10,6 +10,7 @@ from dynamo.errors import DynamoError, RequestError
 from dynamo.files.catalog import calls
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import JobFailed
+from mapreduce.features.rate_limits import sites
 from mapreduce.runners import display
 from mapreduce.runners.cluster import outages, polling
 from mapreduce.runners.cluster.connections import Connections
@@ -21,7 +22,8 @@ from mapreduce.runners.result import Progress, RunResult
 def run(to: Connections, submission: Submission, progress: Progress | bool | None) -> RunResult:
     """Start a job, wait for that run, and return its result. Ctrl-C kills the run."""
     try:
-        return _result_of(to, submission, submission.start(), progress)
+        with sites.awaiting_cluster(to.turns):
+            return _result_of(to, submission, submission.start(), progress)
     except KeyboardInterrupt:
         if submission.sent is None:
             raise

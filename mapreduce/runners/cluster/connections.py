@@ -18,6 +18,7 @@ from dynamo.net.transport.hub import in_a_hub
 from dynamo.system import lookup
 from dynamo.system.finalizers import in_a_thread
 from mapreduce.cluster.connection import Connection
+from mapreduce.cluster.worker.turns import MastersTurns
 
 LocalPath = str | os.PathLike[str]
 
@@ -132,6 +133,8 @@ class Connections:
         self._busy: set[threading.Thread] = set()
         name = self.config.required_name
         self.master = Connection(self.config.master_addresses.values(), key=key, cluster=name)
+        key_path = str(Path(self._key.path).absolute()) if self._key else ""
+        self.turns = MastersTurns(tuple(self.master.addresses), key_path, name)
         addresses = list(self.config.node_addresses.values())
         self.store = Client(addresses, silence_s=self.config.timeout_s, key=key, cluster=name)
         self._close = weakref.finalize(self, in_a_thread, self.master.close)

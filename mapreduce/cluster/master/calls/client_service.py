@@ -67,7 +67,7 @@ class ClientService(Control):
         self._turns = schedule.after_takeover()
 
     def reserve_turns(self, name: str, interval_s: float, count: int) -> float:
-        """Reserve turns of a rate limit for a task. See `schedule.Reserve`."""
+        """Reserve turns of a program's rate limit. See `schedule.Reserve`."""
         return self._turns.reserve(name, interval_s, count)
 
     def new_job(self, spec: JobSpec, code: bytes) -> JobRecord:

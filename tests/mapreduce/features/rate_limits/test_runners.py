@@ -14,6 +14,7 @@ from mapreduce.engine.plan.task_errors import FinalError
 from mapreduce.errors import JobFailed
 from mapreduce.features.rate_limits.schedule import LATE_S
 from tests.support.spark import needs_spark, stop_java
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -59,6 +60,27 @@ def test_tasks_steps_and_actions_share_a_limit(options):
     assert len(times) == 32
     assert are_spaced(began, times, 20)
     assert max(times) - min(times) > 1
+
+
+def test_local_tasks_take_their_turns_from_the_cluster_that_the_program_awaits(common_cluster):
+    call, _ = callers(RateLimit(1, per_s=0.3))
+    began_path, done_path = Path("began").absolute(), Path("done").absolute()
+
+    def call_until_done(_):
+        while not done_path.exists():
+            yield call(_)
+            began_path.touch()
+
+    with Cluster(common_cluster.path) as cluster, ThreadPoolExecutor() as pool:
+        action = pool.submit(Dataset.range(1).flat_map(call_until_done).collect, cluster=cluster)
+        try:
+            wait_until(began_path.exists, "a call on the cluster")
+            began = time.monotonic()
+            local = Dataset.range(12, per_task=6).map(call).collect()
+        finally:
+            done_path.touch()
+        remote = [at for at in action.result() if at > began]
+    assert are_spaced(began - 0.3, local + remote, 1 / 0.3)
 
 
 def test_threads_and_event_loops_share_a_limit_outside_of_jobs():
