@@ -37,9 +37,9 @@ from mapreduce.features.outcomes import FullResult
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.result import OutputKind, Progress, RunResult
 from mapreduce.runners.spark.context import in_own_processes
+from mapreduce.runners.spark.failures import FailureWatch
 from mapreduce.runners.spark.jobs import SparkJob, explained
 from mapreduce.runners.spark.local_folders import SCRATCH, LocalOutput, Refused
-from mapreduce.runners.spark.rejects import RejectWatch
 from mapreduce.runners.spark.scheduler import SparkScheduler
 from mapreduce.runners.spark.stages import SparkStages
 from mapreduce.runners.spark.tasks import Common, Ended, Record
@@ -119,8 +119,7 @@ class SparkDriver(Driver):
         output = self._local_output(spark)
         self._scheduler.launch = partial(self._launch, spark, output, self._sent(spark))
         self.run_errand = partial(self._run_errand, spark, output)
-        if self.spec.max_rejects is not None:
-            self._scheduler.rejects = RejectWatch(spark, self.spec)
+        self._scheduler.failures = FailureWatch(spark, self.spec)
         try:
             self.begin()
             while not self.ended:
@@ -214,10 +213,9 @@ class SparkDriver(Driver):
             self.run.task_spec(AttemptId(TaskId(name, "map", index), 1)) for index in range(maps)
         ]
         shared = spark.broadcast(common)
-        watch = self._scheduler.rejects
-        rejects = watch.reports if watch and not subjob.sampling else None
-        run_map = partial(spark_tasks.run_map, shared, rejects)
-        run_reduce = partial(spark_tasks.run_reduce, shared, rejects)
+        reports = self._scheduler.failures.reports
+        run_map = partial(spark_tasks.run_map, shared, reports)
+        run_reduce = partial(spark_tasks.run_reduce, shared, reports)
         mapped = spark.parallelize(tasks, len(tasks)).flatMap(run_map)
         if subjob.reducers:
             shuffled = _shuffled(mapped, subjob.reducers, spec)

@@ -9,15 +9,15 @@ from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.events import Geography, JobState
 from mapreduce.engine.scheduling.status import JobStatus, TaskStatus
 from mapreduce.features.outcomes import FullResult
+from mapreduce.runners.spark.failures import FailureWatch
 from mapreduce.runners.spark.jobs import POLL_S, SparkJob, explained, warn
-from mapreduce.runners.spark.rejects import RejectWatch
 from mapreduce.runners.spark.tasks import Ended
 
 _OTHER_OUTPUT = "Spark has repeated a map task, which then wrote other output than before"
 
 
 class SparkScheduler:
-    """A `TaskScheduler` that runs each subjob as a Spark job. Set `launch` before use.
+    """A `TaskScheduler` that runs each subjob as a Spark job. Set the attributes before use.
 
     If reduce tasks have read different outputs of one map task, rows may be lost or doubled. The
     whole subjob then runs again, in a new *round*.
@@ -25,6 +25,7 @@ class SparkScheduler:
 
     launch: Callable[[str, Sequence[events.AttemptWon]], SparkJob[Ended]]
     """Starts a subjob, given its name and its reused tasks, which must be all tasks or none."""
+    failures: FailureWatch
 
     def __init__(self) -> None:
         self._started: dict[str, events.JobStarted] = {}
@@ -34,7 +35,6 @@ class SparkScheduler:
         self._running: dict[str, SparkJob[Ended]] = {}
         self._ended: dict[str, list[Ended]] = {}
         """The results of each subjob's tasks in order. A list is empty until all have succeeded."""
-        self.rejects: RejectWatch | None = None
 
     def handle(self, event: events.Event, now: float) -> list[events.Action]:
         match event:
@@ -42,7 +42,7 @@ class SparkScheduler:
                 self._started[name] = event
                 self._ended[name] = []
                 self._begin_round(name)
-            case events.Tick() if self.rejects and (refusal := self.rejects.refusal()):
+            case events.Tick() if refusal := self.failures.refusal():
                 self.cancel()
                 names = list(self._running)
                 self._running.clear()

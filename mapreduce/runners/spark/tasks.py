@@ -36,7 +36,7 @@ from mapreduce.engine.scheduling.usage import in_words
 from mapreduce.engine.shuffle.pieces import Piece, checksum_of
 from mapreduce.engine.usercode.isolation.working_folder import working_in
 from mapreduce.executor import handlers
-from mapreduce.executor.child import collect_seldom, describe
+from mapreduce.executor.child import collect_seldom, describe, is_final
 from mapreduce.executor.loaded_code import CodeLoader
 from mapreduce.features.diagnostics.metering import Meter
 from mapreduce.features.environments import masking
@@ -44,8 +44,8 @@ from mapreduce.features.environments.masked_output import masked_output
 from mapreduce.features.outcomes import FullResult, Reads
 from mapreduce.features.rate_limits.schedule import Schedule
 from mapreduce.runners.local.packstore import PackStore
+from mapreduce.runners.spark.failures import Reports
 from mapreduce.runners.spark.local_folders import LocalOutput, Refused, check_inputs
-from mapreduce.runners.spark.rejects import Reports
 
 if TYPE_CHECKING:
     from pyspark import Accumulator, Broadcast
@@ -86,22 +86,24 @@ class Ended(NamedTuple):
     files: Mapping[str, bytes] = {}
     """The files that the driver must write to the output for this task: see `local_folders`."""
     refusal: str = ""
-    """The error message, if the task was refused. The result is then empty."""
+    """The error message, if the task must not be tried again. The result is then empty."""
 
 
 Record = Blocks | Ended
 
 
 def run_map(
-    common: "Broadcast[Common]", rejects: "Accumulator[Reports] | None", task_spec: TaskSpec
+    common: "Broadcast[Common]", reports: "Accumulator[Reports]", task_spec: TaskSpec
 ) -> Iterator[tuple[int, Record]]:
     """Run a map task, and yield `(partition, record)` for its blocks and then for its result.
 
-    The result travels to the driver through an arbitrary partition.
+    The result travels to the driver through an arbitrary partition. A refusal goes to all.
     """
     with _opened(common.value, task_spec.attempt.task) as attempt:
         ended = attempt.run(task_spec)
-        _report_rejects(ended, rejects)
+        _report(ended, common.value, reports)
+        if ended.refusal:
+            yield from ((partition, ended) for partition in range(common.value.subjob.reducers))
         for piece in ended.result.pieces:
             for blocks in attempt.blocks(piece):
                 yield piece.partition, blocks
@@ -127,7 +129,7 @@ def pickled(partitions: int, records: Iterable[tuple[int, Record]]) -> Iterator[
 
 def run_reduce(
     common: "Broadcast[Common]",
-    rejects: "Accumulator[Reports] | None",
+    reports: "Accumulator[Reports]",
     partition: int,
     records: Iterable[Record],
 ) -> Iterator[Ended]:
@@ -141,19 +143,21 @@ def run_reduce(
         for record in records:
             if isinstance(record, Ended):
                 yield record
+                if record.refusal:  # The groups are incomplete.
+                    return
             else:
                 pieces.add(record.piece)
                 attempt.store(record.blocks)
         # Equal keys have their values in the order of the map tasks, whichever ended first.
         in_order = sorted(pieces, key=lambda piece: (piece.map_index, piece.run))
         ended = attempt.run(ReduceTask(attempt=attempt.id, pieces=tuple(in_order)))
-        _report_rejects(ended, rejects)
+        _report(ended, common.value, reports)
         yield ended
 
 
-def _report_rejects(ended: Ended, rejects: "Accumulator[Reports] | None") -> None:
-    if rejects is not None and rejects_in(ended.result.counters):
-        rejects.add(deque([(ended.attempt.task, ended.result.counters)]))
+def _report(ended: Ended, common: Common, reports: "Accumulator[Reports]") -> None:
+    if ended.refusal or (rejects_in(ended.result.counters) and not common.subjob.sampling):
+        reports.add(deque([(ended.attempt.task, ended.result.counters, ended.refusal)]))
 
 
 @contextlib.contextmanager
@@ -209,13 +213,16 @@ class _Attempt:
             with working_in(self._common.folder), masked_output(subjob.spec.env):
                 task_spec = msgspec.structs.replace(task_spec, attempt=self.id)
                 result, files = self._run_with_files(subjob, task_spec)
-        except Refused as refusal:
-            return Ended(self.id, FullResult(), time.time(), refusal=str(refusal))
+        except Refused as error:
+            return Ended(self.id, FullResult(), time.time(), refusal=str(error))
         except BaseException as error:  # also SystemExit of user code
             killing.kill_descendants()  # Spark ends only this process
+            described = describe(error, self._common.subjob.spec.env)
+            if is_final(error, self._common.subjob):
+                refusal = f"{self.id.task} failed:\n{described}"
+                return Ended(self.id, FullResult(), time.time(), refusal=refusal)
             tries = self.id.number
             times = "its only attempt" if tries == 1 else f"all {tries} attempts"
-            described = describe(error, self._common.subjob.spec.env)
             message = f"{self.id.task} failed in {times}; the last error:\n{described}"
             if used := self._meter.usage:
                 message = f"{message.rstrip()}\n{in_words(used)}"

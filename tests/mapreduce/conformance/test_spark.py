@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from examples import hadoop_wordcount
-from mapreduce import Executable, Job, Mapper, Reducer
+from mapreduce import Dataset, Executable, Job, Mapper, Reducer
 from mapreduce.errors import JobFailed
 from mapreduce.features.environments import library_versions
 from tests.mapreduce.conformance import pipelines
@@ -158,6 +158,20 @@ def test_attempts_that_fail_or_are_killed_are_retried(tmp_path: Path) -> None:
     )
     assert len(result) == 1
     assert {path.name for path in (tmp_path / "out").iterdir()} == {"_SUCCESS", "part-00000"}
+
+
+def test_an_error_outside_retry_on_ends_the_job_without_another_call(tmp_path: Path) -> None:
+    def call(number: int) -> tuple[int, int]:
+        with (tmp_path / f"calls of {number}").open("a") as file:
+            file.write("x")
+        return 0, 1 // number
+
+    calls = Dataset.range(2, per_task=1).map(call, retries=3, retry_on=TimeoutError)
+    groups = calls.map_groups(lambda key, values: [(tmp_path / "reduced").touch()])
+    with pytest.raises(JobFailed, match="ZeroDivisionError"):
+        groups.collect(runner="spark")
+    assert (tmp_path / "calls of 0").read_text() == "x"
+    assert not (tmp_path / "reduced").exists()
 
 
 def test_a_job_whose_processes_are_killed_fails(tmp_path: Path) -> None:

@@ -30,6 +30,7 @@ def actions_of_rounds(*rounds: dict[str, list[int]]) -> list[list[events.Action]
 
     scheduler = SparkScheduler()
     scheduler.launch = launch
+    scheduler.failures = SimpleNamespace(refusal=lambda: "")
     tasks = ((), ())
     scheduler.handle(events.JobStarted("s", tasks, tasks, 2, checksum_of=attrgetter("checksum")), 0)
     return [scheduler.handle(events.Tick(), 0) for _ in rounds]

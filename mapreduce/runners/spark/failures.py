@@ -1,7 +1,8 @@
-"""Enforces `max_rejects` while a Spark job is running.
+"""Fails a running Spark job that exceeds `max_rejects`, or whose task must not be tried again.
 
-Spark returns the results of a subjob only when all its tasks have ended. So each task also reports
-its rejects through an accumulator, which Spark updates as soon as that task ends.
+Spark repeats every task that raises, and returns the results of a subjob only when all its tasks
+have ended. So such a task ends normally, and reports through an accumulator, which Spark updates
+at once.
 """
 
 from collections import deque
@@ -15,12 +16,12 @@ from mapreduce.engine.scheduling.events import TaskId
 if TYPE_CHECKING:
     from pyspark import Accumulator, SparkContext
 
-Reports = deque[tuple[TaskId, Mapping[str, int]]]
-"""Finished tasks with their counters. A task that Spark has repeated appears more than once."""
+Reports = deque[tuple[TaskId, Mapping[str, int], str]]
+"""Finished tasks with their counters and errors. A task that Spark has repeated appears twice."""
 
 
-class RejectWatch:
-    """Adds up the rejects that the tasks of one run report."""
+class FailureWatch:
+    """Reads the reports of the tasks of one run."""
 
     def __init__(self, spark: "SparkContext", spec: JobSpec) -> None:
         self._limit = RejectLimit(spec)
@@ -28,9 +29,12 @@ class RejectWatch:
         self.reports: Accumulator[Reports] = spark.accumulator(deque(), concatenation)
 
     def refusal(self) -> str:
-        """Return an error message if the finished tasks exceed the limit, otherwise ""."""
+        """Return an error message if the job must fail, otherwise ""."""
         while reports := self.reports.value:
-            self._limit.record(*reports.popleft())
+            task, counters, error = reports.popleft()
+            if error:
+                return error
+            self._limit.record(task, counters)
         return self._limit.refusal()
 
 
