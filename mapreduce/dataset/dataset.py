@@ -38,7 +38,7 @@ from mapreduce.dataset.computable import Computable, On, T_co, merge_options
 from mapreduce.dataset.csv_types import declared_types, missing_values
 from mapreduce.dataset.csv_types.declared_types import Schema
 from mapreduce.dataset.options import ActionOptions, AsyncNeeds, ResourceNeeds
-from mapreduce.dataset.plan import layout, row_joins, sources
+from mapreduce.dataset.plan import layout, row_joins, sources, window_shuffles
 from mapreduce.dataset.plan.nodes import (
     Apply,
     Join,
@@ -50,7 +50,7 @@ from mapreduce.dataset.plan.nodes import (
     split_salts,
 )
 from mapreduce.dataset.running import computing, frames
-from mapreduce.dataset.shuffles import aggregation, directions, joins, positions
+from mapreduce.dataset.shuffles import aggregation, directions, joins, positions, sql_aggregates
 from mapreduce.dataset.shuffles.portions import GroupsAsItems
 from mapreduce.dataset.shuffles.whole_groups import MapWholeGroups
 from mapreduce.dataset.verbs import (
@@ -487,9 +487,12 @@ class Dataset(Computable[T_co]):
                 "them, or pass a function"
             )
         if isinstance(function, str):
-            return self._apply(
-                sql_verbs.filtering(function, values), per_task=per_task, needs=resources
-            )
+            condition = sql_verbs.filtering(function, values)
+            if not (per_task or any(resources.values())):
+                return Dataset(window_shuffles.node_for(self._node, condition))
+            if condition.expressions[0].partitions:
+                raise JobError("a window function takes no per_task or resources: remove them")
+            return self._apply(condition, per_task=per_task, needs=resources)
         if values is not None:
             raise JobError('`values` works only with a condition in SQL, such as "town = $town"')
         if conditions.is_expression(function):
@@ -662,15 +665,16 @@ class Dataset(Computable[T_co]):
         """Add or replace fields of each row, using SQL expressions.
 
         This method needs the `sql` extra. Each expression sees the original row, not the results
-        of the other expressions. A field that the row lacks is null.
+        of the other expressions. A field that the row lacks is null. A window function, such as
+        `lag(price) over (partition by user order by day)`, shuffles the rows.
 
         Args:
             columns: Maps each field name to an expression in DuckDB's SQL.
             values: The values of the `$name` parameters in the expressions.
 
         Raises:
-            JobError: An expression has bad syntax, or depends on more than the row, as
-                `sum(price)` and `now()` do.
+            JobError: An expression has bad syntax, or depends on more than the row and its
+                windows, as `sum(price)` and `now()` do.
 
         Examples:
             >>> orders = Dataset.from_items([{"town": "oslo", "price": 8}])
@@ -678,7 +682,7 @@ class Dataset(Computable[T_co]):
             >>> orders.with_columns(columns, values={"rate": 0.25}).collect()
             [{'town': 'OSLO', 'price': 8, 'tax': 2.0}]
         """
-        return self._apply(sql_verbs.adding(columns, values))
+        return Dataset(window_shuffles.node_for(self._node, sql_verbs.adding(columns, values)))
 
     def select(self, *names: str | Sequence[str]) -> Dataset[dict[str, Any]]:
         """Keep only the named fields of each row, in the given order.
@@ -815,7 +819,8 @@ class Dataset(Computable[T_co]):
             **results: The fields to compute. Each is `(field or function, statistic)`, or a
                 statistic alone for the items themselves. The statistics are "count", "sum",
                 "mean", "min", "max", "std", "count_distinct" and "median". A quantile is
-                `("price", "quantile", 0.9)`.
+                `("price", "quantile", 0.9)`. Any other string is an aggregate in DuckDB's SQL,
+                such as "arg_max(shop, day)", for which each group must fit into memory.
 
         Returns:
             A dataset with one dict per key, which contains the key's fields and the results. An
@@ -827,7 +832,7 @@ class Dataset(Computable[T_co]):
             >>> orders.aggregate("user", n="count", total=("price", "sum")).collect()
             [{'user': 'ann', 'n': 2, 'total': 7}]
         """
-        return self._shuffle(*aggregation.operations_for(key, results), reducers=reducers)
+        return self._shuffle(*sql_aggregates.operations_for(key, results), reducers=reducers)
 
     @overload
     def group_by(
@@ -880,6 +885,7 @@ class Dataset(Computable[T_co]):
         function: Callable[[K, Iterator[V]], Iterable[U]],
         *,
         sort: bool | str | Callable[[V], Any] = ...,
+        reverse: bool = ...,
         reducers: Reducers = ...,
     ) -> Dataset[U]: ...
 
@@ -890,6 +896,7 @@ class Dataset(Computable[T_co]):
         *,
         by: str | Sequence[str],
         sort: str | Sequence[str] = ...,
+        reverse: bool | Sequence[bool] = ...,
         format: Literal["list"] | batch_formats.TableFormat = ...,
         reducers: Reducers = ...,
         per_task: int | None = ...,
@@ -902,6 +909,7 @@ class Dataset(Computable[T_co]):
         *,
         by: str | Sequence[str] | None = None,
         sort: Any = False,
+        reverse: bool | Sequence[bool] = False,
         format: str = "list",
         reducers: Reducers = "auto",
         per_task: int | None = None,
@@ -924,6 +932,7 @@ class Dataset(Computable[T_co]):
             sort: The order within a group. For rows, the fields to sort by, ascending and with
                 None first. For pairs, True to sort the values, or a field or function of the
                 value.
+            reverse: True for descending order, or for rows, a list with a flag for each field.
             format: The type of a group: "list", "arrow", "pandas" or "numpy"; see `map_batches`.
             reducers: Number of reduce tasks; see `Dataset`.
             per_task: Maximum number of groups per task; see `Dataset`.
@@ -935,8 +944,14 @@ class Dataset(Computable[T_co]):
             >>> sales.map_groups(lambda shop, rows: rows[:1], by="shop", sort="day").collect()
             [{'shop': 'a', 'day': 2}]
         """
+        if reverse and not sort:
+            raise JobError('`reverse` needs an order: add `sort`, as in sort="price"')
         if by is not None:
-            return self._map_whole_groups(function, by, sort, format, reducers, per_task, {**needs})
+            batch_formats.check("map_groups", format)
+            order = function_of(rows.checked_names("sort", [sort])) if sort else None
+            flags = directions.flags_for(names_in(order), reverse)
+            call = MapWholeGroups(instances.function_of(function), order, format, flags)
+            return self._map_whole_groups(call, by, reducers, per_task, {**needs})
         if needs or per_task is not None or format != "list":
             option = next(iter(needs), "format" if per_task is None else "per_task")
             raise JobError(
@@ -946,25 +961,22 @@ class Dataset(Computable[T_co]):
         before = ExpectPairs("map_groups()")
         after = groups.MapGroups(function)
         order = sort if isinstance(sort, bool) else function_of(sort)
+        if reverse:
+            order = directions.Reversed(order if callable(order) else None)
         return self._shuffle(before, after, sort_values=order, reducers=reducers)
 
     def _map_whole_groups(
         self,
-        function: Any,
+        call: MapWholeGroups,
         by: Any,
-        sort: Any,
-        format: str,
         reducers: Reducers,
         per_task: int | None,
         needs: dict[str, Any],
     ) -> Dataset[Any]:
-        batch_formats.check("map_groups", format)
         check_reducers(reducers)
         rows.checked_names("by", [by])
-        order = function_of(rows.checked_names("sort", [sort])) if sort else None
-        call = MapWholeGroups(instances.function_of(function), order, format)
         after = GroupsAsItems() if per_task else keying.Unchanged()
-        around = keying.KeyBy("by", function_of(by), order), after
+        around = keying.KeyBy("by", function_of(by), call.sort), after
         grouped = Shuffle((self._node,), *around, {"reducers": reducers}, keeps_tasks=bool(needs))
         return Dataset(grouped)._apply(call, per_task=per_task, needs=needs)
 

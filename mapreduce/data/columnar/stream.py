@@ -93,7 +93,7 @@ class TableStream(Iterator[Any]):
         def cut(table: ItemTable) -> tuple[Iterable[ItemTable], ItemTable | None]:
             return table.divide(2 * budget_bytes), None
 
-        return self._recut(cut, enough_items, budget_bytes)
+        return self.recut(cut, enough_items, budget_bytes)
 
     def batch(self, size: int, budget_bytes: int) -> "TableStream":
         """Regroup items into tables of `size` items, within `budget_bytes` unless it is 0."""
@@ -104,13 +104,13 @@ class TableStream(Iterator[Any]):
             whole = table.size - table.size % length
             return table.slice(0, whole).slices(length), table.slice(whole)
 
-        return self._recut(cut, size, budget_bytes or MAX_TABLE_BYTES)
+        return self.recut(cut, size, budget_bytes or MAX_TABLE_BYTES)
 
     def reduce(self, shrink: Callable[[ItemTable], ItemTable]) -> "TableStream":
         """Fold the stream into one part, calling `shrink` to drop items after each table."""
-        return self._recut(lambda table: ((), shrink(table)), 1, batching.BATCH_BYTES)
+        return self.recut(lambda table: ((), shrink(table)), 1, batching.BATCH_BYTES)
 
-    def _recut(
+    def recut(
         self,
         cut: Callable[[ItemTable], tuple[Iterable[ItemTable], ItemTable | None]],
         enough_items: float,

@@ -50,6 +50,10 @@ def column_of(vector: Vector, is_valid: Vector | None = None, kind: Any = None) 
     return pyarrow.Array.from_buffers(kind, len(vector), [_validity(is_valid), data])
 
 
+def numbered(start: int, count: int) -> Column:
+    return column_of(numpy.arange(start, start + count, dtype="int64"))
+
+
 def lists_of(lengths: Vector, items: Vector, is_valid: Vector) -> Column:
     inner = column_of(items)
     kind = pyarrow.large_list(inner.type)

@@ -1,4 +1,4 @@
-"""SQL expressions for `filter` and `with_columns`. DuckDB parses and evaluates them.
+"""SQL expressions for `filter`, `with_columns` and `aggregate`. DuckDB parses and evaluates them.
 
     paths        references to fields, and the search for misspelt ones
     expression   `Expression`, the parsed form that is sent to tasks
@@ -6,6 +6,7 @@
     purity       rejects expressions that depend on more than their row
     nulls        finds where the type of a null can't change a result
     comparisons  refuses comparisons that would round a string
+    windows      makes windows and aggregates repeatable
     parsing      turns SQL into an `Expression` when the pipeline is built; read this first
     input_types  chooses the SQL types of fields
     doubtful_types   retypes the columns that pandas has returned without values
@@ -13,7 +14,7 @@
     evaluation   evaluates expressions on columns
     by_rows      evaluates expressions on rows, whose values may differ in type
 
-**A result depends on its row alone**, never on the batch, the clock or the machine.
+**A result depends on its row or its group alone**, never on the batch, the clock or the machine.
 
 Other packages access the modules that need DuckDB as attributes, as in `sql.parsing`. They
 are then imported on first use, with an error that says what to install.
@@ -27,9 +28,16 @@ from mapreduce.data.formats.contract import check_pyarrow
 from mapreduce.errors import JobError
 
 if TYPE_CHECKING:
-    from mapreduce.data.sql import by_rows, doubtful_types, evaluation, input_types, parsing
+    from mapreduce.data.sql import (
+        by_rows,
+        database,
+        doubtful_types,
+        evaluation,
+        input_types,
+        parsing,
+    )
 
-__all__ = ["by_rows", "doubtful_types", "evaluation", "input_types", "parsing"]
+__all__ = ["by_rows", "database", "doubtful_types", "evaluation", "input_types", "parsing"]
 
 
 def __getattr__(name: str) -> ModuleType:

@@ -4,6 +4,9 @@ In one column, 3 would become 3.0 beside 0.5, so a row's result would depend on 
 neighbours. Rows are therefore evaluated together only if their values have exactly the same
 types. Where the rules in `nulls` allow it, a null is grouped and typed like an example value
 of its field, called its *stand-in*.
+
+A window or an aggregate needs one type for all values of a group. Groups are evaluated together if
+they contain the same types.
 """
 
 import contextlib
@@ -26,7 +29,7 @@ from mapreduce.data.formats.arrow import column_building, columns
 from mapreduce.data.formats.arrow.column_casts import UNFIT
 from mapreduce.data.formats.arrow.times import DEFAULT_RULES, TimeRules
 from mapreduce.data.sql.evaluation import Request, evaluate_all, explained
-from mapreduce.data.sql.expression import Expression
+from mapreduce.data.sql.expression import GROUP, Expression
 from mapreduce.data.sql.input_types import USUAL_DIGITS, FieldType, with_usual_digits
 from mapreduce.data.sql.paths import ITEM, NameIndex, Path, Paths, branches, lower
 from mapreduce.errors import JobError
@@ -52,8 +55,14 @@ def evaluate(
     warn: Callable[[str], None] | None = None,
     doubtful: Collection[str] = (),
     times: TimeRules = DEFAULT_RULES,
+    groups: Sequence[int] = (),
 ) -> list[list[Any]]:
-    """Return for each expression a list with its result for each row, or raise `JobError`."""
+    """Return for each expression a list with its result for each row, or raise `JobError`.
+
+    Windows and aggregates need `groups`, the ascending number of each row's group. An aggregate
+    has a result for each group instead.
+    """
+    are_aggregates = any(expression.scope == "group" for expression in expressions)
     batch = _Batch(rows, schemas)
 
     def compute(chosen: Sequence[Expression], *, borrows: bool) -> list[list[Any]]:
@@ -61,18 +70,26 @@ def evaluate(
         # For each group of rows, the expressions to compute, each with the fields in those rows.
         by_places: dict[Places, dict[int, list[_Field]]] = defaultdict(dict)
         for number, expression in enumerate(chosen):
-            alike = _places([field.kinds for field in fields[number]], len(rows))
+            each = [field.kinds for field in fields[number]]
+            if expression.scope != "row":
+                each = [_of_groups(kinds, groups) for kinds in each]
+            alike = _places(each, len(rows))
             if warn and len(alike) > MANY_QUERIES:
                 warn(_slowness(expression))
             for kinds, places in alike.items():
                 by_places[tuple(places)][number] = list(itertools.compress(fields[number], kinds))
-        results = [[None] * len(rows) for _ in chosen]
+        results = [[None] * (groups[-1] + 1 if are_aggregates else len(rows)) for _ in chosen]
         for group, present in by_places.items():
             requests = list(_requests(((chosen[n], present[n]) for n in present), group))
+            targets: Iterable[int] = group
+            if are_aggregates:
+                numbers = [groups[at] for at in group]
+                more, targets = {GROUP: columns.of_integers(numbers)}, dict.fromkeys(numbers)
+                requests = [(expression, {**named, **more}) for expression, named in requests]
             for number, column in zip(present, evaluate_all(requests, len(group), doubtful)):
                 of_expression = results[number]
                 with explained(chosen[number], {}):
-                    for at, value in zip(group, _values(column, times), strict=True):
+                    for at, value in zip(targets, _values(column, times), strict=True):
                         of_expression[at] = value
         return results
 
@@ -116,6 +133,16 @@ def _places(kinds: Sequence[Sequence[object]], size: int) -> dict[tuple[object, 
     return alike
 
 
+def _of_groups(kinds: Sequence[object], groups: Sequence[int]) -> list[object]:
+    """Replace the type key of each row by the set of the types in its group."""
+    in_group = defaultdict(set)
+    for group, kind in set(zip(groups, kinds)):
+        if kind and kind is not NoneType:
+            in_group[group].add(kind)
+    frozen = {group: frozenset(of_group) for group, of_group in in_group.items()}
+    return [frozen.get(group, NoneType) for group in groups]
+
+
 class _Batch:
     """The rows of a batch. Each field is extracted once for all expressions that use it alike."""
 
@@ -128,7 +155,7 @@ class _Batch:
     def fields_of(self, expression: Expression, *, borrows: bool) -> list["_Field"]:
         """Return the fields that an expression uses. With `borrows`, nulls have stand-ins."""
         names = self._index.of(expression.fields)
-        borrows = borrows and len(set(map(lower, names))) == len(names)
+        borrows &= expression.scope == "row" and len(set(map(lower, names))) == len(names)
         paths = expression.fields
         rules: dict[str, dict[Path, str]] = defaultdict(dict)
         for path, rule in expression.null_rules:
@@ -176,15 +203,21 @@ class _Field:
         """
 
     def column(self, places: Places) -> Column:
-        """Build a column of the values at `places`, whose `kinds` must be equal."""
-        stand_in = self._stand_ins[places[0]]
+        """Build a column of the values at `places`, which are alike or form whole groups."""
         if self._whole is not None:
             return self._whole.take(columns.of_integers(places))
+        stand_ins = map(self._stand_ins.__getitem__, places)
+        stand_in = next((value for value in stand_ins if value is not None), None)
         if stand_in is None:
             return pyarrow.nulls(len(places), self._known.of_nulls)
         try:
             column = column_building.array([*map(self._values.__getitem__, places), stand_in])[:-1]
         except UNFIT as error:
+            if len({self.kinds[at] for at in places} - {False, NoneType}) > 1:
+                raise TypeError(
+                    f"{self.name!r} has values of different types in one group: {error}; cast it "
+                    "in an earlier with_columns, as with ::text or ::double"
+                ) from None
             raise TypeError(
                 f"a value of {self.name!r} has no type in SQL: {error}; convert it with map() first"
             ) from None

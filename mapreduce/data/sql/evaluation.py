@@ -21,12 +21,13 @@ import mapreduce.data.sql.nulls as nulls
 from mapreduce.columns import placeholders
 from mapreduce.columns.exact_columns import NO_TYPE, Columns
 from mapreduce.data.columnar.tables import Column, ItemTable
+from mapreduce.data.columnar.vectors import numbered
 from mapreduce.data.formats.arrow import intervals
 from mapreduce.data.formats.arrow.column_casts import UNFIT, as_lists, cast, map_leaves
 from mapreduce.data.formats.arrow.column_types import family, schema_of, type_name
 from mapreduce.data.formats.arrow.columns import is_exact, values
 from mapreduce.data.sql.database import BinderError, Error, cause, table_of
-from mapreduce.data.sql.expression import Expression
+from mapreduce.data.sql.expression import GROUP, POSITION, Expression, Scope
 from mapreduce.data.sql.input_types import FieldType, empty_columns
 from mapreduce.data.sql.paths import ITEM, NameIndex, Path, Paths, branches, dotted, lower, spelling
 from mapreduce.data.sql.results import Selected, columns_of
@@ -40,6 +41,7 @@ Request = tuple[Expression, Mapping[str, Column]]
 
 _ERRORS = Error, OSError, *UNFIT  # Arrow's streams raise OSError
 _OFFSETS = "::timestamp and ::date are only for times without an offset from UTC"
+_CLAUSES = {"window": f'order by "{POSITION}"', "group": f'group by "{GROUP}" order by "{GROUP}"'}
 _OTHER_GUESSES = {
     placeholders.ANY_DATETIME: "timestamp[us,tz=UTC]",
     placeholders.ANY_DECIMAL: "decimal128(38,6)",
@@ -51,12 +53,17 @@ def of_table(
     table: ItemTable,
     schemas: Sequence[Columns],
     doubtful: Collection[str],
+    groups: Column | None = None,
 ) -> list[Column]:
-    """Evaluate expressions on an `ItemTable` whose rows each have one of the `schemas`."""
+    """Evaluate expressions on an `ItemTable` whose rows each have one of the `schemas`.
+
+    Aggregates need `groups`, the ascending number of each row's group.
+    """
     row = table.row()
     index = NameIndex(row)
     retyped = functools.cache(lambda name: FieldType(name, schemas).retype(row[name]))
-    requests = [(e, {name: retyped(name) for name in index.of(e.fields)}) for e in expressions]
+    more = {} if groups is None else {GROUP: groups}
+    requests = [(e, {n: retyped(n) for n in index.of(e.fields)} | more) for e in expressions]
     return evaluate_all(requests, table.size, doubtful)
 
 
@@ -116,8 +123,12 @@ def evaluate(
 ) -> Column:
     """Evaluate an expression for `size` rows, or raise `JobError`. Absent fields are null.
 
-    If the expression fails, other types are tried for the `doubtful` columns without values.
+    If the expression fails, other types are tried for the `doubtful` columns without values. In a
+    group, None fits every type, so all its columns are doubtful.
     """
+    if expression.scope != "row":
+        absent = expression.fields.keys() - set(map(lower, columns))
+        columns = doubtful = dict.fromkeys(sorted(absent), pyarrow.nulls(size)) | dict(columns)
     try:
         return _evaluate(expression, columns, size)
     except JobError:
@@ -155,7 +166,7 @@ class _Inputs(NamedTuple):
     @property
     def selected(self) -> Selected:
         has_decimals = self.expression.has_decimals or self.uses(types.is_decimal)
-        return Selected(self.expression.text, has_decimals)
+        return Selected(self.expression.query or self.expression.text, has_decimals)
 
     def uses(self, is_chosen: Callable[[Any], bool]) -> bool:
         return any(is_chosen(column.type) for column in self.used.values())
@@ -180,6 +191,8 @@ def _inputs_of(expression: Expression, columns: Mapping[str, Column], size: int)
             used |= _leaves(column, (name,), paths)
             # Split off whole days, or SQL's day() of a duration would always be 0.
             named[name] = intervals.from_durations(column)
+        if expression.scope == "group":
+            named[GROUP] = columns.get(GROUP, pyarrow.nulls(size))
         with_typed_nulls = {
             name: cast(column, _with_null_types(column.type, (name,), null_types))
             for name, column in named.items()
@@ -228,12 +241,13 @@ def _null_types(expression: Expression) -> Mapping[Path, str]:
 class _SharedQuery:
     """Expressions that agree on the columns of their fields, and so can be computed together."""
 
-    def __init__(self) -> None:
+    def __init__(self, scope: Scope) -> None:
+        self._scope = scope
         self._members: dict[int, _Inputs] = {}
         self._columns: dict[str, Column] = {}
 
     def accepts(self, inputs: _Inputs) -> bool:
-        return all(
+        return inputs.expression.scope == self._scope and all(
             self._columns[name] is column or self._columns[name].equals(column)
             for name, column in inputs.with_typed_nulls.items()
             if name in self._columns
@@ -248,7 +262,7 @@ class _SharedQuery:
         members = self._members.values()
         parameters = dict(item for inputs in members for item in inputs.expression.values.items())
         try:
-            with table_of(self._columns, size) as table:
+            with _source(self._scope, self._columns, size) as table:
                 columns = columns_of([inputs.selected for inputs in members], table, parameters)
             return dict(zip(self._members, map(_Inputs.checked, members, columns)))
         except (JobError, *_ERRORS):
@@ -271,7 +285,7 @@ def _shared_results(requests: Sequence[Request], size: int) -> list[Column | Non
                 inputs = _inputs_of(expression, columns, size)
                 query = next((query for query in queries if query.accepts(inputs)), None)
                 if query is None:
-                    queries.append(query := _SharedQuery())
+                    queries.append(query := _SharedQuery(expression.scope))
                 query.add(place, inputs)
         for query in queries:
             results |= query.results(size)
@@ -286,7 +300,7 @@ def _without_guess(expression: Expression, result: Column) -> Column:
 
 def _compute(inputs: _Inputs, columns: Mapping[str, Column], size: int) -> Column:
     def query(named: Mapping[str, Column]) -> Column:
-        with table_of(named, size) as table:
+        with _source(inputs.expression.scope, named, size) as table:
             return columns_of([inputs.selected], table, inputs.expression.values)[0]
 
     try:
@@ -295,6 +309,14 @@ def _compute(inputs: _Inputs, columns: Mapping[str, Column], size: int) -> Colum
         if not inputs.uses(_is_zoned_ns):
             raise
     return query({name: map_leaves(col, _is_zoned_ns, _in_us) for name, col in columns.items()})
+
+
+@contextlib.contextmanager
+def _source(scope: Scope, columns: Mapping[str, Column], size: int) -> Iterator[str]:
+    """Yield the part of a query on these columns that follows FROM."""
+    more = {} if scope == "row" else {POSITION: numbered(0, size)}
+    with table_of({**columns, **more}, size) as table:
+        yield f"{table} {_CLAUSES.get(scope, '')}"
 
 
 def _is_zoned_ns(kind: Any) -> bool:

@@ -2,13 +2,20 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Literal
 
 from mapreduce.data.sql.paths import Path, Paths, branches
 
 SHOWN_CHARACTERS = 200
 Operand = Path | int | str
 """A field's path, the decimal places of a number, a string constant, or "" for anything else."""
+Scope = Literal["row", "window", "group"]
+"""What a result is computed from: one row, a row's windows, or a group, which has one result."""
+
+POSITION = "the position of a row"
+"""The name of a column that numbers the rows of a batch. It decides ties."""
+GROUP = "the group of a row"
+"""The name of a column that numbers the groups of a batch, for aggregates."""
 
 
 @dataclass(frozen=True)
@@ -41,6 +48,11 @@ class Expression:
     """The operands of each subtraction, with () for an operand that is not a field."""
     width_sensitive: tuple[str, ...] = ()
     """The fields whose width as integers may change the result, as in `hash(id)`."""
+    scope: Scope = "row"
+    query: str = ""
+    """The SQL that DuckDB runs, if it is not `text`."""
+    partitions: tuple[tuple[str, ...], ...] = ()
+    """For each window, the SQL of the expressions in its PARTITION BY."""
 
     @property
     def fields(self) -> Mapping[str, Paths]:

@@ -1,12 +1,14 @@
 """Parses SQL into an `Expression`, and runs all checks that don't need the fields' types."""
 
 import re
-from collections.abc import Iterator, Mapping, Set
+from collections.abc import Callable, Iterator, Mapping, Set
+from dataclasses import replace
 from datetime import date
 from decimal import Decimal
 from typing import Any
 
 import mapreduce.data.sql.nulls as nulls
+import mapreduce.data.sql.windows as windows
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.arrow import column_building, columns
 from mapreduce.data.formats.arrow.column_casts import UNFIT
@@ -23,14 +25,15 @@ from mapreduce.data.sql.database import (
     query,
     receiver,
     statements,
+    text_of,
 )
-from mapreduce.data.sql.expression import Expression, Operand
+from mapreduce.data.sql.expression import Expression, Operand, Scope
 from mapreduce.data.sql.paths import ITEM, Path, Paths, lower, spelling
 from mapreduce.data.sql.purity import CLOCK, CLOCK_WORDS, objection
 from mapreduce.data.sql.results import leaves
 from mapreduce.errors import JobError
 
-Scope = Mapping[str, Path | None]
+Variables = Mapping[str, Path | None]
 """The lambda variables in scope, each with the field path it ranges over, if any."""
 
 MAX_TOKENS = 2_500_000
@@ -51,10 +54,11 @@ _CLEANINGS = ("operator_coalesce", "nullif", "trim", "replace")
 """Functions that only tidy a string, so that a numeric string is still a numeric string."""
 
 
-def parse(text: str, values: Mapping[str, Any]) -> Expression:
+def parse(text: str, values: Mapping[str, Any], scope: Scope = "row") -> Expression:
     """Parse one SQL expression over a row's fields, or raise `JobError`.
 
-    `values` supplies the expression's `$name` parameters.
+    `values` supplies the expression's `$name` parameters. An expression with a window function
+    gets the scope "window".
 
     >>> parse("[upper(tag.name) for tag in Tags][$n]", {"n": 1}).paths
     (('tags',), ('tags', 'ITEM', 'name'))
@@ -62,7 +66,7 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
     try:
         _check_size(text)
         tree = _tree(text)
-        if reason := objection(tree):
+        if reason := objection(tree, scope):
             raise ValueError(reason)
         all_nodes = list(nodes(tree))
         names = (lower(node["identifier"]) for node in all_nodes if node["class"] == "PARAMETER")
@@ -74,6 +78,9 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
         uses = list(_uses(tree))
         paths = tuple(dict.fromkeys(path for path, _ in uses))
         _check_clock_words(paths, text)
+        partitions = tuple(map(windows.keys_of, windows.windows_in(tree)))
+        scope = "window" if partitions else scope
+        decided = "" if scope == "row" else windows.with_ties_decided(_tree(text))
     except (ValueError, RecursionError, Error) as error:
         raise JobError(f"can't use the SQL {shown(text)}: {cause(error)}") from None
     operands = (_operands(node) for node in all_nodes if node["type"].startswith("COMPARE_"))
@@ -81,7 +88,8 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
         tuple(_plain_operand(node, parameters) for node in sides) for sides in operands
     )
     ordering = (node for node in all_nodes if _ORDERS.fullmatch(_name(node)))
-    ordered = (_bare_field(operand) for node in ordering for operand in _operands(node))
+    ordered = [_bare_field(operand) for node in ordering for operand in _operands(node)]
+    ordered += (_bare_field(part) for node in all_nodes for part in windows.ordered_operands(node))
     subtractions = (_operands(node) for node in all_nodes if _name(node) == "-")
     sizing = (inner for node in all_nodes if _name(node) in _SEE_WIDTHS for inner in nodes(node))
     keeping_width = [n for n in sizing if not (_cast_target(n) or _name(n) in _CONCATENATIONS)]
@@ -101,7 +109,24 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
         checks_durations=True,
         differences=tuple(tuple(_path(n, {}) or () for n in sides) for sides in subtractions),
         width_sensitive=tuple(_uncast_fields(keeping_width)),
+        scope=scope,
+        query=decided,
+        partitions=partitions,
     )
+
+
+def with_fields_for_windows(
+    expression: Expression, field_for: Callable[[Expression], str | None]
+) -> Expression:
+    """Replace each window for which `field_for` returns a name by the field of that name."""
+    if not expression.partitions:
+        return expression
+    tree = _tree(expression.text)
+    for window in windows.windows_in(tree):
+        if name := field_for(parse(text_of(window), expression.values)):
+            window.clear()
+            window |= windows.field(name)
+    return replace(parse(text_of(tree), expression.values, "window"), text=expression.text)
 
 
 def _check_size(text: str) -> None:
@@ -232,17 +257,17 @@ def _uses(tree: Node) -> Iterator[tuple[Path, nulls.Rule]]:
 
     The tree is walked with an explicit stack, because a long sum is too deep for recursion.
     """
-    waiting: list[tuple[Node, Scope, nulls.Rule]] = [(tree, {}, nulls.ANY_TYPE)]
+    waiting: list[tuple[Node, Variables, nulls.Rule]] = [(tree, {}, nulls.ANY_TYPE)]
     while waiting:
-        node, scope, rule = waiting.pop()
-        if path := _path(node, scope):
+        node, variables, rule = waiting.pop()
+        if path := _path(node, variables):
             yield path, rule
         operands = _indexes(node) if path else _operands(node)
         for place, operand in reversed(list(enumerate(operands))):
             if operand.get("syntax_type") == "LAMBDA_KEYWORD":
-                waiting.append((operand["expr"], _in_lambda(operand, operands[0], scope), None))
+                waiting.append((operand["expr"], _in_lambda(operand, operands[0], variables), None))
             else:
-                waiting.append((operand, scope, nulls.rule_of_operand(node, place, rule)))
+                waiting.append((operand, variables, nulls.rule_of_operand(node, place, rule)))
 
 
 def _indexes(field: Node) -> list[Node]:
@@ -254,15 +279,15 @@ def _indexes(field: Node) -> list[Node]:
     return indexes
 
 
-def _path(node: Node, scope: Scope) -> Path | None:
+def _path(node: Node, variables: Variables) -> Path | None:
     """Return the path of the field or nested field that a node refers to, or None."""
     if node["class"] == "COLUMN_REF":
         first, *rest = map(lower, node["column_names"])
-        start = scope.get(first, (first,))
+        start = variables.get(first, (first,))
         return start and (*start, *rest)
     operands = _operands(node)
     if _name(node) in _EXTRACTIONS and len(operands) == 2:
-        start = _path(operands[0], scope)
+        start = _path(operands[0], variables)
         key = operands[1].get("literal", {})
         return start and (
             *start,
@@ -283,9 +308,9 @@ def _operands(node: Node) -> list[Node]:
     return operands
 
 
-def _in_lambda(function: Node, items: Node, scope: Scope) -> Scope:
-    """Return the scope inside a lambda, whose first variable ranges over the list `items`."""
-    variables = (node for node in nodes(function["lhs"]) if node["class"] == "COLUMN_REF")
-    first, *others = (lower(node["column_names"][0]) for node in variables)
-    path = _path(items, scope)
-    return {**scope, **dict.fromkeys(others), first: path and (*path, ITEM)}
+def _in_lambda(function: Node, items: Node, variables: Variables) -> Variables:
+    """Return the variables inside a lambda, whose first variable ranges over the list `items`."""
+    declared = (node for node in nodes(function["lhs"]) if node["class"] == "COLUMN_REF")
+    first, *others = (lower(node["column_names"][0]) for node in declared)
+    path = _path(items, variables)
+    return {**variables, **dict.fromkeys(others), first: path and (*path, ITEM)}

@@ -40,8 +40,8 @@ _ITERATE = 'for df in ds.iter_batches(10_000, format="pandas"): print(df)'
 _JOIN = 'ds.join(other, on="town", how="left")  # if the names differ: on={"left": "right"}'
 _MAP = 'ds.map(lambda row: {**row, "tax": row["price"] / 4})  # each row is a dict'
 _MAP_GROUPS = (
-    'ds.map_groups(lambda town, df: df.assign(so_far=df.price.cumsum()), by="town", sort="day", '
-    'format="pandas")'
+    'ds.map_groups(lambda town, df: df.assign(trend=df.price.ewm(span=7).mean()), by="town", '
+    'sort="day", format="pandas")'
 )
 _RENAME = 'ds.rename({"town": "city"})'
 _SAMPLE = _lines("ds.sample(0.1, seed=1)  # a fraction", "ds.shuffle(seed=1).limit(5)  # 5 rows")
@@ -51,6 +51,15 @@ _SORT = _lines(
     'ds.sort(["town", "price"], reverse=[False, True])',
 )
 _TOP = _lines('ds.top(3, "price")  # the largest', 'ds.sort("price").limit(3)  # the smallest')
+_TOP_OF_GROUPS = _lines(
+    'ds.filter("row_number() over (partition by town order by price desc) <= 3")',
+    'ds.map_groups(lambda town, rows: rows[:3], by="town", sort="price", reverse=True)',
+)
+_WINDOW = _lines(
+    'ds.with_columns({"so_far": "sum(price) over (partition by town order by day)"})',
+    'ds.with_columns({"before": "lag(price) over (partition by town order by day)"})',
+    'ds.with_columns({"place": "rank() over (partition by town order by price desc)"})',
+)
 _UNION = "ds.union(other)"
 _WITH_COLUMNS = 'ds.with_columns({"tax": "price * 0.25", "town": "upper(town)"})  # SQL'
 
@@ -125,8 +134,9 @@ NAMES = {
     ),
     "resample": 'ds.with_columns({"month": "date_trunc(\'month\', day)"}).aggregate("month", '
     'total=("price", "sum"))',
-    "apply_in_pandas flat_map_groups cumsum cumcount cummax cummin rank shift diff pct_change "
-    "rolling expanding ffill bfill over": _MAP_GROUPS,
+    "apply_in_pandas flat_map_groups": _MAP_GROUPS,
+    "cumsum cumcount cummax cummin rank shift diff pct_change rolling expanding ffill bfill "
+    "over": _WINDOW,
     "foldby fold_by_key combine_by_key aggregate_by_key": 'pairs.reduce_by_key("sum")',
     "drop_duplicates duplicated unique": _lines(_DISTINCT, 'ds.select("town").distinct()'),
     "merge": _JOIN,
@@ -164,7 +174,8 @@ OF_GROUPS = {
         _AGGREGATE,
         'ds.aggregate("town", days=("day", "count_distinct"), median=("price", "median"))',
     ),
-    "apply transform head tail nth nlargest nsmallest": _MAP_GROUPS,
+    "apply transform": _MAP_GROUPS,
+    "head tail nth nlargest nsmallest": _TOP_OF_GROUPS,
     "first last": 'ds.sort("day").distinct("town")  # for the last rows, sort with reverse=True',
     "get_group": "ds.filter(\"town = 'Oslo'\")",
     "groups ngroups": _COUNT_BY,
@@ -264,6 +275,7 @@ KEYWORDS = {
     },
     **dict.fromkeys(["sum", "mean", "min", "max"], _OF_STATISTIC),
     "show": {"n truncate": "ds.show(5)"},
+    "top": {"by per partition_by": _TOP_OF_GROUPS},
     "take": {"n": "ds.take(5)"},
     "iter_batches": {"batch_size batch_format": _ITERATE},
     "write": {

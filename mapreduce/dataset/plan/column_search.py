@@ -47,9 +47,10 @@ def sql_complaint(
             operations = node.operations if isinstance(node, Apply) else ()
         distinct = list({tuple(schema): schema for schema in schemas}.values())
         for operation in operations:
-            expressions = operation.expressions if isinstance(operation, UsesSql) else ()
-            if node in stopped and (complaint := complaint_about(expressions, distinct)):
-                return complaint
+            if node in stopped and isinstance(operation, UsesSql):
+                complaint = complaint_about(operation.expressions, operation.created, distinct)
+                if complaint:
+                    return complaint
             distinct = list(map(operation.columns_after, distinct))
         after[node] = distinct
     return ""

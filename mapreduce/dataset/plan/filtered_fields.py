@@ -13,6 +13,7 @@ from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.formats.tabular import fields_of
 from mapreduce.data.sql.paths import ITEM, MAX_NAMES, Path, lower
 from mapreduce.dataset.base.operations import Items, Operation
+from mapreduce.dataset.shuffles.sql_groups import OverGroups
 from mapreduce.dataset.verbs.chance import Sample, SplitPart
 from mapreduce.dataset.verbs.conditions import Where
 from mapreduce.dataset.verbs.functions import Filter
@@ -25,7 +26,8 @@ _FILTERS = Filter, SqlFilter, Where, Sample, SplitPart
 class Unfiltered:
     """The search for some fields in the input of a filter."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, has_keys: bool) -> None:
+        self._has_keys = has_keys
         self.sought: set[Path] = set()
         self.found: set[Path] = set()
 
@@ -40,7 +42,7 @@ class Unfiltered:
         missing = set(self.sought)
         other_names: set[str] = set()  # skipping them keeps the search for a rare field cheap
         for item in items:
-            row = fields_of(item) or {}
+            row = fields_of(item[1] if self._has_keys else item) or {}
             for name in row.keys() - other_names:
                 paths = [path for path in missing if path[0] == lower(name)]
                 if not paths and len(other_names) < MAX_NAMES:
@@ -85,6 +87,6 @@ def connect(operations: Sequence[Operation]) -> tuple[list[Operation], dict[int,
         elif not isinstance(operation, _FILTERS):
             search = None
         elif search is None:
-            search = searches[at] = Unfiltered()
+            search = searches[at] = Unfiltered(has_keys=isinstance(operation, OverGroups))
             added = set()
     return connected, searches

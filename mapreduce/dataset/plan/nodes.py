@@ -82,6 +82,8 @@ class Shuffle(Node):
     """Keyword arguments for the shuffle's `Step`, such as `reducers`."""
     keeps_tasks: bool = False
     """True if later operations should run in these reduce tasks, as after `repartition`."""
+    first: Operation | None = None
+    """An operation that must run in this shuffle's map tasks, just ahead of `before`."""
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -114,6 +116,12 @@ def in_order(last: Node, done: Container[Node] = ()) -> list[Node]:
         else:
             path.append((parent, iter(parent.parents)))
     return list(ordered)
+
+
+def operations_of(node: Node) -> tuple[Operation, ...]:
+    if isinstance(node, Shuffle):
+        return node.before, node.after
+    return node.operations if isinstance(node, Apply) else ()
 
 
 def split_salts(last: Node) -> frozenset[str]:

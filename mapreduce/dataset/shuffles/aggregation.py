@@ -13,7 +13,7 @@ import functools
 import itertools
 import math
 import operator
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime, timedelta
 from decimal import Decimal
@@ -76,7 +76,8 @@ TALLY_ROWS = 16
 Asked = str | tuple[Function | str, str] | tuple[Function | str, str, float]
 """One result argument of `aggregate`: "count", ("price", "sum") or ("price", "quantile", 0.9).
 
-A bare name aggregates the items themselves. A function may be given instead of a field.
+A bare name aggregates the items themselves, and a string with parentheses is SQL. A function may be
+given instead of a field.
 """
 Key = Function | str | Sequence[str] | None
 
@@ -217,8 +218,10 @@ class _Column(NamedTuple):
         return "double"
 
 
-def operations_for(key: Key, results: Mapping[str, Asked]) -> tuple[Operation, Operation]:
-    """Check `aggregate`'s arguments, and return its map-side and reduce-side operations."""
+def operations_for(
+    key: Key, results: Mapping[str, Asked], in_sql: Collection[str] = ()
+) -> tuple["PartialRows", "FinalRows"]:
+    """Check `aggregate`'s arguments, and return the operations for the results not `in_sql`."""
     if key is None or callable(key):
         keys = {} if key is None else {"key": key}
     else:
@@ -229,7 +232,7 @@ def operations_for(key: Key, results: Mapping[str, Asked]) -> tuple[Operation, O
         raise JobError(
             f"{both[0]!r} is already the name of a key field: give the result another name"
         )
-    columns = tuple(_column(name, wanted) for name, wanted in results.items())
+    columns = tuple(_column(name, results[name]) for name in results if name not in in_sql)
     for function in (*keys.values(), *(col.of for col in columns if col.of is not None)):
         check_function("aggregate", function)
     folds = tuple((col.name, col.fold) for col in columns)
@@ -462,11 +465,16 @@ class FinalRows(Operation):
         if any(fold == "count_distinct" for _, fold in self.folds) and not keys.fits_into_memory():
             raise NeedsRows("a group of count_distinct has more pairs than fit into memory_bytes")
         pairs, groups = keys.grouped()
-        row = dict(zip(self.key_names, groups.keys.layout))
+        key = dict(zip(self.key_names, groups.keys.layout))
+        return ItemTable.of(key | self.results_of(pairs, groups), groups.count)
+
+    def results_of(self, pairs: ItemTable, groups: "columnar.groups.Groups") -> dict[str, Any]:
+        """Return a column for each result, given the pairs of `PartialRows` and their groups."""
+        row = {}
         for (name, fold), partials in zip(self.folds, pairs.values.layout):
             with _about_column(name):
                 row[name] = columnar.folds.FOLDS[fold].final(partials, groups)
-        return ItemTable.of(row, groups.count)
+        return row
 
 
 def _merged(folds: Sequence[_Fold], rows: Iterable[Any]) -> tuple[Any, ...]:

@@ -1,6 +1,6 @@
-"""`sort` with a direction for each part of the key."""
+"""The argument `reverse` of `sort` and `map_groups`."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -27,6 +27,23 @@ def options_for(key: object, reverse: object) -> dict[str, Any]:
     if len(set(reverse)) == 1:
         return {"descending": bool(reverse[0])}
     return {"sort_key": _Directed(tuple(map(bool, reverse)))}
+
+
+def flags_for(names: Sequence[str], reverse: object) -> tuple[bool, ...]:
+    """Check `reverse`, and return whether each of these fields is sorted in descending order."""
+    options_for(names, reverse)
+    flags = reverse if isinstance(reverse, list | tuple) else [reverse] * len(names)
+    return tuple(map(bool, flags))
+
+
+@dataclass(frozen=True)
+class Reversed:
+    """A sort key function with the opposite order of `key`, or of the values themselves."""
+
+    key: Callable[[Any], Any] | None
+
+    def __call__(self, value: Any) -> Descending:
+        return Descending(sort_rank(value if self.key is None else self.key(value)))
 
 
 @dataclass(frozen=True)

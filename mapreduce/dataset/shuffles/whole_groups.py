@@ -18,7 +18,7 @@ from mapreduce.data.columnar.stream import Part, TableStream
 from mapreduce.data.formats import tabular
 from mapreduce.dataset.base import column_hints
 from mapreduce.dataset.base.batch_formats import CONVERSIONS, empty_times, group_frames, row_tables
-from mapreduce.dataset.base.fields import Field, key_in
+from mapreduce.dataset.base.fields import Field, key_in, names_in
 from mapreduce.dataset.base.operations import Aliasing, Call, Items, OnTables, TypesAround, fail
 from mapreduce.dataset.shuffles import group_results
 from mapreduce.dataset.verbs.batches import ReturnsTables
@@ -45,6 +45,8 @@ class MapWholeGroups(Call, ReturnsTables):
 
     sort: Field | None
     batch_format: str
+    reverse: tuple[bool, ...] = ()
+    """For each field of `sort`, whether its order is descending. Jobs of 0.9.0 have none."""
     may_grow = True
     aliasing = Aliasing.SHARED
     method = "map_groups"
@@ -73,8 +75,9 @@ class MapWholeGroups(Call, ReturnsTables):
     def _of_rows(self, key: Any, values: Items, types: KnownTypes, context: Context) -> _Neighbours:
         try:
             rows = list(values)
-            if sort := self.sort:
-                rows.sort(key=lambda row: comparable(sort(row)))
+            order = itertools.zip_longest(map(Field, names_in(self.sort)), self.reverse)
+            for part, descends in reversed(list(order)):
+                rows.sort(key=lambda row: comparable(part(row)), reverse=bool(descends))
             if self.batch_format != "list":
                 plain = [tabular.plain(tabular.as_row(row)) for row in rows]
                 table = row_tables().table_of(plain, types.value)
@@ -89,7 +92,8 @@ class MapWholeGroups(Call, ReturnsTables):
         codes = columnar.groups.Codes(groups.numbers, groups.count)
         if self.sort:
             within = rows.with_layout(key_in(rows, self.sort, allows_nan=True))
-            codes = codes.then(columnar.groups.codes_of(within, columnar.groups.ASCENDING))
+            directions = self.reverse or columnar.groups.ASCENDING
+            codes = codes.then(columnar.groups.codes_of(within, directions))
         order = codes.order()
         starts = columnar.vectors.starts_of(groups.sizes)
         firsts = groups.keys

@@ -6,7 +6,7 @@ See `mapreduce.columns.sightings` for how the reports of all tasks are combined.
 import contextlib
 import re
 import zlib
-from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence, Set
 
 from mapreduce.api import Context
 from mapreduce.columns.exact_columns import NO_TYPE, OTHERS, Columns
@@ -36,6 +36,7 @@ class NameCheck:
     It reports after each batch, because a task may stop early. `subject` must identify the
     operation uniquely, and be the same in all tasks. Unless `is_strict`, only complete schemas
     can rule out a field. `found_earlier` grows with the fields that rows had before a filter.
+    `created` has the names that the operation itself adds.
     """
 
     def __init__(
@@ -46,7 +47,9 @@ class NameCheck:
         context: Context,
         *,
         is_strict: bool,
+        created: Collection[str],
     ) -> None:
+        self._created = created
         self._named_by = named_paths(expressions)
         self._found_earlier = found_earlier
         self._numbers = {path: number for number, path in enumerate(self._named_by)}
@@ -118,6 +121,8 @@ class NameCheck:
         try:
             yield
         except JobError as error:
+            for path in self._search.missing.keys() & zip(self._created):
+                raise JobError(self._complaint(path)) from None
             if nearest := next(filter(None, map(self._search.nearest, self._search.missing)), None):
                 raise JobError(f"{error}; did you mean {nearest!r}?") from None
             raise
@@ -126,21 +131,28 @@ class NameCheck:
         return f"{self.subject}.{self._numbers[path]}"
 
     def _complaint(self, path: Path) -> str:
-        return _complaint(path, self._named_by[path], self._search)
+        return _complaint(path, self._named_by[path], self._search, self._created)
 
 
-def complaint_about(expressions: Iterable[Expression], schemas: Sequence[Columns]) -> str:
+def complaint_about(
+    expressions: Iterable[Expression], created: Collection[str], schemas: Sequence[Columns]
+) -> str:
     """Return the message about a top-level field that all the schemas rule out, or ""."""
     if not schemas or any(OTHERS in schema for schema in schemas):
         return ""
     named_by = named_paths(expressions)
     search = Search(path for path in named_by if len(path) == 1)
     search.look_at(map(dict.fromkeys, schemas))
-    return next((_complaint(path, named_by[path], search) for path in search.missing), "")
+    return next((_complaint(path, named_by[path], search, created) for path in search.missing), "")
 
 
-def _complaint(path: Path, expression: Expression, search: Search) -> str:
+def _complaint(path: Path, expression: Expression, search: Search, created: Collection[str]) -> str:
     name = dotted(path)
+    if path[0] in created:
+        return (
+            f"`{expression}` names the field {path[0]!r}, which the same call only creates: move "
+            "this expression to a second with_columns"
+        )
     complaint = f"no row has the field {name!r} that `{expression}` names"
     if f'"{name}"' in lower(expression.text):
         complaint += " (a string needs single quotes)"

@@ -65,61 +65,25 @@ class UsesSql(batches.MakesTimes):
     def looks_at(self) -> Wanted:
         return Wanted((), any_case=tuple(name for expr in self.expressions for name in expr.fields))
 
+    @property
+    def created(self) -> Collection[str]:
+        """The lower-case names of the fields that the operation adds without reading them."""
+        return ()
+
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
-        subject = f"{self.texts} {self.occurrence}"
-        names = NameCheck(
-            subject, self.expressions, self.found_earlier, context, is_strict=self.requires_fields
-        )
+        evaluator = Evaluator(self, types.before, context)
+        of_rows = functools.partial(self._of_rows, evaluator)
+        if not isinstance(items, TableStream):
+            return itertools.chain(of_rows(items), evaluator.finish())
+        parts = items.map(functools.partial(self._of_table, evaluator), of_rows).parts
+        return TableStream(itertools.chain(parts, evaluator.finish()), context)
 
-        reported = NO_TYPES
-        null_types = NullTypeReport(names.subject, self.expressions, context)
+    def _of_table(self, evaluator: "Evaluator", table: ItemTable, /) -> ItemTable:
+        return self._table_with(self._with_blanks(table), evaluator.of_table(table))
 
-        def inputs() -> tuple[Sequence[Columns], Collection[str]]:
-            nonlocal reported
-            known = types.before.value
-            if self.checks_numbers and known is not reported:
-                sql_numbers.report(names.subject, self.expressions, known, context)
-                reported = known
-            return sql.doubtful_types.schemas_and_names(known)
-
-        def inputs_of_batch(
-            values_of: Callable[[str], Iterable[object]],
-        ) -> tuple[Sequence[Columns], Collection[str]]:
-            if self.checks_null_types:
-                null_types.add(types.before.value, values_of)
-            return inputs()
-
-        def warn(text: str) -> None:
-            if text not in context._engine.warnings:
-                context._engine.warnings.append(text)
-
-        def of_table(table: ItemTable) -> ItemTable:
-            names.look_at_columns(table.row())
-            schemas, doubtful = inputs_of_batch(functools.partial(_first_value, table))
-            with names.suggesting():
-                results = sql.evaluation.of_table(self.expressions, table, schemas, doubtful)
-            return self._table_with(self._with_blanks(table), results)
-
-        def of_rows(items: Items) -> Items:
-            for batch in _batches(items):
-                rows = list(map(as_row, batch))
-                names.look_at_rows(rows)
-                schemas, doubtful = inputs_of_batch(functools.partial(_values_in, rows))
-                with names.suggesting():
-                    results = sql.by_rows.evaluate(
-                        self.expressions, rows, schemas, warn, doubtful, self.times
-                    )
-                yield from self._items_with(batch, results)
-
-        def finish() -> Items:
-            names.finish(inputs()[0])
-            yield from ()
-
-        if isinstance(items, TableStream):
-            return TableStream(
-                itertools.chain(items.map(of_table, of_rows).parts, finish()), context
-            )
-        return itertools.chain(of_rows(items), finish())
+    def _of_rows(self, evaluator: "Evaluator", items: Items, /) -> Items:
+        for batch in _batches(items):
+            yield from self._items_with(batch, evaluator.of_rows(batch))
 
     def columns_after(self, columns: Columns) -> Columns:
         return {**columns, **dict.fromkeys(self._unused(columns), UNREAD)}
@@ -138,6 +102,63 @@ class UsesSql(batches.MakesTimes):
 
     def _table_with(self, table: ItemTable, results: Sequence[Column]) -> ItemTable:
         raise NotImplementedError
+
+
+class Evaluator:
+    """Evaluates an operation's expressions in one task, and reports the names and types it sees."""
+
+    def __init__(self, operation: UsesSql, types: KnownTypes, context: Context) -> None:
+        self.context = context
+        self._operation = operation
+        self._expressions = operation.expressions
+        self._types = types
+        self._reported = NO_TYPES
+        self._names = NameCheck(
+            f"{operation.texts} {operation.occurrence}",
+            operation.expressions,
+            operation.found_earlier,
+            context,
+            is_strict=operation.requires_fields,
+            created=operation.created,
+        )
+        self._null_types = NullTypeReport(self._names.subject, operation.expressions, context)
+
+    def of_table(self, table: ItemTable, groups: Column | None = None) -> list[Column]:
+        self._names.look_at_columns(table.row())
+        inputs = self._inputs(functools.partial(_first_value, table))
+        with self._names.suggesting():
+            return sql.evaluation.of_table(self._expressions, table, *inputs, groups)
+
+    def of_rows(self, items: Sequence[Any], groups: Sequence[int] = ()) -> list[list[Any]]:
+        rows = list(map(as_row, items))
+        self._names.look_at_rows(rows)
+        schemas, doubtful = self._inputs(functools.partial(_values_in, rows))
+        times = self._operation.times
+        with self._names.suggesting():
+            return sql.by_rows.evaluate(
+                self._expressions, rows, schemas, self._warn, doubtful, times, groups
+            )
+
+    def finish(self) -> Items:
+        """Return an empty iterator, which finishes the reports when it is reached."""
+        self._names.finish(self._inputs(None)[0])
+        yield from ()
+
+    def _inputs(
+        self, values_of: Callable[[str], Iterable[object]] | None
+    ) -> tuple[Sequence[Columns], Collection[str]]:
+        """Return the schemas and the doubtful fields. `values_of` reads a field of the batch."""
+        known = self._types.value
+        if values_of and self._operation.checks_null_types:
+            self._null_types.add(known, values_of)
+        if self._operation.checks_numbers and known is not self._reported:
+            sql_numbers.report(self._names.subject, self._expressions, known, self.context)
+            self._reported = known
+        return sql.doubtful_types.schemas_and_names(known)
+
+    def _warn(self, text: str) -> None:
+        if text not in self.context._engine.warnings:
+            self.context._engine.warnings.append(text)
 
 
 class SqlFilter(UsesSql, KeepsRows):
@@ -173,6 +194,11 @@ class WithColumns(UsesSql):
     @property
     def label(self) -> str:
         return label_of("with_columns", *self.names)
+
+    @property
+    def created(self) -> Collection[str]:
+        named = zip(map(lower, self.names), self.expressions)
+        return {name for name, expression in named if name not in expression.fields}
 
     def wanted(self, following: Wanted) -> Wanted:
         return following.minus(self.names).union(self.looks_at)

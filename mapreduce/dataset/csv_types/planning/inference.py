@@ -32,7 +32,7 @@ from mapreduce.dataset.csv_types.declared_types import NUMBER_TYPES, Typed
 from mapreduce.dataset.csv_types.sampled import FieldValues
 from mapreduce.dataset.csv_types.source_types import PARTITION, FieldType, SourceTypes
 from mapreduce.dataset.plan import sources
-from mapreduce.dataset.plan.nodes import Apply, Node, Source, in_order
+from mapreduce.dataset.plan.nodes import Node, Source, in_order, operations_of
 from mapreduce.dataset.verbs.rows import SelectOrNone
 from mapreduce.dataset.verbs.sql_verbs import UsesSql
 from mapreduce.engine.plan import plan_version
@@ -58,7 +58,7 @@ def infer(
     `store` returns the cluster's store, or None if the job runs on this machine. The result is ""
     if no source has types to infer.
     """
-    applied = (op for node in in_order(last) if isinstance(node, Apply) for op in node.operations)
+    applied = (op for node in in_order(last) for op in operations_of(node))
     sees_widths = any(
         e.width_sensitive for op in applied if isinstance(op, UsesSql) for e in op.expressions
     )

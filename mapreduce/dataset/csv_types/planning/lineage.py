@@ -18,6 +18,7 @@ from mapreduce.dataset.csv_types.source_types import FieldType, SourceTypes
 from mapreduce.dataset.plan.nodes import Source
 from mapreduce.dataset.shuffles.aggregation import PartialRows
 from mapreduce.dataset.shuffles.positions import WithIndex
+from mapreduce.dataset.shuffles.sql_aggregates import SqlAggregates
 from mapreduce.dataset.verbs.awaited import Awaited
 from mapreduce.dataset.verbs.keying import CountBy, KeyBy
 from mapreduce.dataset.verbs.rows import DistinctKeys, Drop, Rename, Select
@@ -125,6 +126,8 @@ class Lineage:
                 return self._with({names.get(n, n): col for n, col in self.columns.items()})
             case WithColumns():
                 added = zip(operation.names, map(self._of_expression, operation.expressions))
+                if isinstance(operation, SqlAggregates):
+                    return self._with({**self.after(operation.partial).columns, **dict(added)})
                 return self._with({**self._converted(operation.looks_at), **dict(added)})
             case CountBy(key=key):
                 return self._with({"key": self._of_key(key), "value": Column()})

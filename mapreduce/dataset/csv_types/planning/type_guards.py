@@ -10,7 +10,7 @@
 import operator
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 import msgspec
 
@@ -30,6 +30,8 @@ from mapreduce.dataset.csv_types.strict_types import BOOL, BY_NAME, DATE, INT, U
 from mapreduce.dataset.csv_types.unclear_fields import CheckedKey, RefuseUnclear, Suspect, Suspects
 from mapreduce.dataset.plan.nodes import Apply, Node, Placed, Shuffle, Source, in_order
 from mapreduce.dataset.shuffles.aggregation import PartialRows
+from mapreduce.dataset.shuffles.sql_aggregates import SqlAggregates
+from mapreduce.dataset.shuffles.windows import WindowKeys
 from mapreduce.dataset.verbs.chance import KeyedPart
 from mapreduce.dataset.verbs.groups import Aggregate, Fold
 from mapreduce.dataset.verbs.keying import ExpectPairs, KeyBy
@@ -86,13 +88,17 @@ def _guarded_node(node: Node, lineage: Lineage) -> tuple[Node, Lineage]:
         case Shuffle():
             *checks, before = _with_checks(node.before, lineage)
             options = dict(node.options)
+            after = node.after
+            if isinstance(after, UsesSql):
+                *more, after = _with_checks(after, lineage)
+                checks += more
             if isinstance(before, ExpectPairs):
                 if _orders_values(node):
                     checks += _checks(before.label, ["value"], lineage)
                 elif callable(order := options.get("sort_values")):
                     options["sort_values"] = _checked_key(before.label, order, lineage)
             parents = (Apply(node.parents, tuple(checks)),) if checks else node.parents
-            node = replace(node, parents=parents, before=before, options=options)
+            node = replace(node, parents=parents, before=before, after=after, options=options)
             return node, lineage.after(node.before).after(node.after)
         case Placed(place=place):
             return node, lineage.after(place)
@@ -119,7 +125,11 @@ def _with_checks(operation: Operation, lineage: Lineage) -> list[Operation]:
             return [*_checks(label, [None], lineage), operation]
         case UsesSql(expressions):
             ordered = [name for expression in expressions for name in expression.ordered]
-            return [*_checks(label, lineage.names_like(ordered), lineage), operation]
+            checks = _checks(label, lineage.names_like(ordered), lineage)
+            if isinstance(operation, SqlAggregates):
+                *more, partial = _with_checks(operation.partial, lineage)
+                return [*checks, *more, replace(operation, partial=cast("PartialRows", partial))]
+            return [*checks, operation]
         case PartialRows(columns=results):
             names: list[str | None] = []
             checked = []
@@ -202,6 +212,8 @@ def _grouped_by(operation: Operation, lineage: Lineage) -> Iterable[str]:
         case PartialRows(keys, results):
             counted = (result.of for result in results if result.fold == "count_distinct")
             return [name for key in (*keys, *counted) for name in names_in(key)]
+        case WindowKeys(expressions):
+            return lineage.names_like(expression.copied for expression in expressions)
         case DistinctKeys() if len(lineage.columns) == 1:
             return lineage.columns
         case MakesKeys():

@@ -1,0 +1,90 @@
+"""Reads and rewrites the parse trees of window functions and aggregates.
+
+DuckDB leaves the order of tied rows open. So wherever that order shows, a row's `POSITION` becomes
+the last sort key.
+"""
+
+import re
+
+from mapreduce.data.sql.database import Node, nodes, text_of
+from mapreduce.data.sql.expression import POSITION
+
+_BY_EXTREME = r"arg_?(min|max).*|(min|max)_by"
+_BY_ORDER = re.compile(
+    rf"{_BY_EXTREME}|(first|last|nth|any)(_value)?|arbitrary|mode|list|listagg|(array|string)_agg"
+    "|group_concat"
+)
+"""The functions whose result depends on the order of their rows."""
+_BY_SIZE = re.compile("min|max|sum|avg|mean|median|quantile.*")
+_WITHOUT_FRAME = ("row_number", "ntile", "lag", "lead")
+_OF_PEERS = ("rank", "dense_rank", "rank_dense", "percent_rank", "cume_dist", "fill")
+
+
+def windows_in(tree: Node) -> list[Node]:
+    return [node for node in nodes(tree) if node["class"] == "WINDOW"]
+
+
+def keys_of(window: Node) -> tuple[str, ...]:
+    """Return the SQL of each expression in a window's PARTITION BY."""
+    keys = window.get("partitions", ())
+    if any(node["class"] == "COLLATE" for key in keys for node in nodes(key)):
+        raise ValueError("PARTITION BY can't use a collation: write lower(...) instead")
+    return tuple(map(text_of, keys))
+
+
+def ordered_operands(node: Node) -> list[Node]:
+    """Return the expressions that a window function or an aggregate orders or adds."""
+    orders = *node.get("orders", ()), *_own_orders(node)
+    name, arguments = node.get("function_name", "").lower(), node.get("arguments", [])
+    if re.fullmatch(_BY_EXTREME, name):
+        orders += tuple(arguments[1:2])
+    elif _BY_SIZE.fullmatch(name):
+        orders += tuple(arguments[:1])
+    return [order["expression"] for order in orders]
+
+
+def with_ties_decided(tree: Node) -> str:
+    """Return the SQL of a tree, in which earlier rows win ties. The tree is changed."""
+    for node in list(nodes(tree)):
+        name = node.get("function_name", "").lower()
+        if node["class"] == "WINDOW" and name not in _OF_PEERS:
+            _decide_in_window(node, name)
+        elif node["class"] == "FUNCTION" and _BY_ORDER.fullmatch(name) and "arguments" in node:
+            node["order_bys"]["orders"] = _completed(node, [])
+    return text_of(tree)
+
+
+def _decide_in_window(window: Node, name: str) -> None:
+    orders = window.get("orders", [])
+    by_position = [*orders, _ascending(field(POSITION))]
+    counts_rows = "_ROWS" in window["start"] + window["end"]
+    if counts_rows and window["exclude_clause"] in ("GROUP", "TIES"):
+        raise ValueError("EXCLUDE GROUP and EXCLUDE TIES need a RANGE or GROUPS frame")
+    if counts_rows or name in _WITHOUT_FRAME:
+        window["orders"] = by_position
+        if not _own_orders(window):
+            return
+    elif not _BY_ORDER.fullmatch(name):
+        return
+    window["arg_orders"] = _completed(window, orders)  # The frame keeps its peers.
+
+
+def _own_orders(call: Node) -> list[Node]:
+    """Return the ORDER BY among a call's arguments."""
+    orders: list[Node] = call.get("arg_orders") or call.get("order_bys", {}).get("orders", [])
+    return orders
+
+
+def _completed(call: Node, of_window: list[Node]) -> list[Node]:
+    """Return an ORDER BY for a call's arguments that leaves no ties."""
+    if call["distinct"]:  # SQL lets such a call order only by its arguments.
+        return _own_orders(call) or [_ascending(call["arguments"][0]["expression"])]
+    return [*_own_orders(call), *of_window, _ascending(field(POSITION))]
+
+
+def _ascending(expression: Node) -> Node:
+    return {"type": "ASCENDING", "null_order": "ORDER_DEFAULT", "expression": expression}
+
+
+def field(name: str) -> Node:
+    return {"class": "COLUMN_REF", "type": "COLUMN_REF", "column_names": [name]}
