@@ -31,6 +31,10 @@ def of_visits(name, folder):
             return with_dates(folder).sort_values("price")
         case "partitions":
             return with_dates(folder)
+        case "sessions":
+            return with_dates(folder).shuffle("person").map_partitions(with_sessions)
+        case "top_n":
+            return with_dates(folder).shuffle("person").map_partitions(dearest)
 
 
 def of_sales(name, folder):
@@ -52,6 +56,17 @@ def with_dates(folder, table="visits"):
 
 def with_cost(frame):
     return frame.assign(cost=frame["items"] * frame["price"])
+
+
+def with_sessions(frame):
+    frame = frame.sort_values(["day", "id"], ignore_index=True)
+    gap = frame.day.astype("int32[pyarrow]").groupby(frame.person).diff()
+    begins = (gap > 2).fillna(False).astype("int64")
+    return frame.assign(gap=gap, session=begins.groupby(frame.person).cumsum())
+
+
+def dearest(frame):
+    return frame.sort_values("price", ascending=False).groupby("person").head(3)
 
 
 def tpch1(folder):

@@ -4,7 +4,7 @@ import sys
 from datetime import date, datetime
 
 from benchmarks.programs import our_tpch
-from benchmarks.programs.sql_questions import CSV_FILES, TYPED
+from benchmarks.programs.sql_questions import CSV_FILES, GAP, IS_TOP, SESSION, TYPED
 from mapreduce import Dataset
 
 BATCH_ROWS = 1 << 17
@@ -33,6 +33,10 @@ def of_visits(name, folder):
             return visits.sort("price")
         case "partitions":
             return visits
+        case "sessions":
+            return visits.with_columns({"gap": GAP}).with_columns({"session": SESSION})
+        case "top_n":
+            return visits.filter(IS_TOP)
 
 
 def of_sales(name, folder):

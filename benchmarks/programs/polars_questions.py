@@ -14,7 +14,18 @@ def answer(name, output, folder):
     scan_csv = functools.partial(polars.scan_csv, try_parse_dates=name in TYPED)
     scan = scan_csv if name in CSV_FILES else polars.scan_parquet
     tables = {table: scan(files) for table, files in tables_of(name, folder).items()}
-    rows = polars.SQLContext(tables).execute(SQL[name])
+    column = polars.col
+    if name == "sessions":
+        of_person = {"partition_by": "person", "order_by": ["day", "id"]}
+        rows = tables["visits"].with_columns(gap=column("day").cast(int).diff().over(**of_person))
+        rows = rows.with_columns(
+            session=(column("gap") > 2).fill_null(False).cum_sum().over(**of_person)
+        )
+    elif name == "top_n":
+        place = column("price").rank("ordinal", descending=True).over("person")
+        rows = tables["visits"].filter(place <= 3)
+    else:
+        rows = polars.SQLContext(tables).execute(SQL[name])
     if name == "partitions":
         rows.collect().write_parquet(output, partition_by="day", compression="snappy")
     elif name.endswith("to_csv"):

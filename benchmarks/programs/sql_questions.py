@@ -1,6 +1,6 @@
 """The queries of `benchmarks.tables.questions` in SQL, for DuckDB and Polars."""
 
-from itertools import pairwise
+import re
 from pathlib import Path
 
 TPCH = dict(enumerate(Path(__file__).with_name("tpch.sql").read_text().split(";")[:-1], 1))
@@ -10,6 +10,10 @@ CSV_FILES = {
     "csv_gzip": "sales.csv.gz",
     "csv_wide": "wide.csv",
 }
+OF_PERSON = "OVER (PARTITION BY person ORDER BY day, id)"
+GAP = f"day - lag(day) {OF_PERSON}"
+SESSION = f"count(*) FILTER (gap > 2) {OF_PERSON}"
+IS_TOP = "row_number() OVER (PARTITION BY person ORDER BY price DESC) <= 3"
 SQL = {
     "integers": "SELECT town, sum(items) AS items FROM visits GROUP BY town",
     "floats": "SELECT aisle, avg(price) AS price FROM visits GROUP BY aisle",
@@ -21,6 +25,8 @@ SQL = {
     "large_join": "SELECT visits.*, card, tip FROM visits JOIN payments USING (id)",
     "sort": "SELECT * FROM visits ORDER BY price",
     "partitions": "SELECT * FROM visits",
+    "sessions": f"SELECT *, {SESSION} AS session FROM (SELECT *, {GAP} AS gap FROM visits)",
+    "top_n": f"SELECT * FROM visits QUALIFY {IS_TOP}",
     **dict.fromkeys(
         ["csv_sum", "csv_gzip", "csv_wide"],
         "SELECT town, sum(price) AS price FROM sales GROUP BY town",
@@ -36,6 +42,5 @@ def tables_of(name, folder):
     """Return the file pattern of each table that a query reads, by table name."""
     if name in CSV_FILES:
         return {"sales": f"{folder}/{CSV_FILES[name]}"}
-    words = SQL[name].split()
-    tables = (table for word, table in pairwise(words) if word in ("FROM", "JOIN"))
+    tables = re.findall(r"\b(?:FROM|JOIN)\s+(\w+)", SQL[name])
     return {table: f"{folder}/{table}/*.parquet" for table in tables}

@@ -46,7 +46,8 @@ OF_CSV = {
     "sorted_to_csv": "CSV to CSV, sorted by a float",
     "parquet_to_csv": "Parquet to CSV",
 }
-QUESTIONS = OF_PARQUET | OF_CSV
+WITH_WINDOWS = {"sessions": "sessions of each person", "top_n": "top 3 of each person"}
+QUESTIONS = OF_PARQUET | OF_CSV | WITH_WINDOWS
 PEERS = {"dask": "Dask", "polars": "Polars", "duckdb": "DuckDB"}
 AIM = 0.7
 """The target for the geometric mean of our time divided by Dask's, over the Parquet queries.

@@ -11,7 +11,7 @@ import duckdb
 import pyarrow.parquet
 import pytest
 
-from examples import clean_corpus, near_duplicates, shop_trends
+from examples import clean_corpus, near_duplicates, sessions, shop_trends
 from mapreduce import Dataset
 from tests.examples.random_inputs import write_documents, write_log, write_users
 from tests.examples.running import EXAMPLES, run
@@ -121,6 +121,18 @@ def test_a_corpus_is_cleaned_into_four_files(tmp_path: Path) -> None:
         {"id": str(n), "text": f"This is the text of page {n}."} | same for n in range(10)
     ]
     assert Dataset.read(tmp_path / "out/_rejected-*").count(runner="inline") == 7
+
+
+def test_sessions_example_splits_at_long_pauses(tmp_path: Path) -> None:
+    clicks = [("ann", 5000, "c"), ("ann", 0, "a"), ("bo", 7, "a"), ("ann", 1800, "b")]
+    lines = (f'{{"user": "{user}", "at_s": {at}, "page": "{page}"}}\n' for user, at, page in clicks)
+    (tmp_path / "clicks.jsonl").write_text("".join(lines))
+    ran = sessions.job.to_job().run(tmp_path / "clicks.jsonl", runner="inline")
+    assert sorted(tuple(row.values()) for row in ran) == [
+        ("ann", 1, 2, 1800, "b"),
+        ("ann", 2, 1, 0, "c"),
+        ("bo", 1, 1, 0, "a"),
+    ]
 
 
 def test_shop_trends_example_fits_a_line_to_daily_sales(tmp_path: Path) -> None:

@@ -6,7 +6,7 @@ the last sort key.
 
 import re
 
-from mapreduce.data.sql.database import Node, nodes, text_of
+from mapreduce.data.sql.database import Node, nodes, statements, text_of
 from mapreduce.data.sql.expression import POSITION
 
 _BY_EXTREME = r"arg_?(min|max).*|(min|max)_by"
@@ -47,11 +47,25 @@ def with_ties_decided(tree: Node) -> str:
     """Return the SQL of a tree, in which earlier rows win ties. The tree is changed."""
     for node in list(nodes(tree)):
         name = node.get("function_name", "").lower()
+        if (
+            re.fullmatch(_BY_EXTREME, name)
+            and node.get("arguments", [])[1:]
+            and not _own_orders(node)
+        ):
+            _decide_in_argument(node["arguments"][1], "-" if "max" in name else "")
+            name = ""  # The order of its rows no longer matters, unlike the extent of its frame.
         if node["class"] == "WINDOW" and name not in _OF_PEERS:
             _decide_in_window(node, name)
         elif node["class"] == "FUNCTION" and _BY_ORDER.fullmatch(name) and "arguments" in node:
             node["order_bys"]["orders"] = _completed(node, [])
     return text_of(tree)
+
+
+def _decide_in_argument(argument: Node, sign: str) -> None:
+    """Pair the size that `arg_max` compares with the position. An ORDER BY would be quadratic."""
+    size = text_of(argument["expression"])
+    pair = f'case when ({size}) is not null then row({size}, {sign}"{POSITION}") end'
+    [argument["expression"]] = statements(f"select {pair}")[0]["select_list"]
 
 
 def _decide_in_window(window: Node, name: str) -> None:

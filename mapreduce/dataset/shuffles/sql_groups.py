@@ -22,7 +22,7 @@ from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 from mapreduce.errors import JobError
 from mapreduce.values.canonical import canonical
 
-BATCH_ROWS = 1 << 16
+BATCH_ROWS = 1 << 17
 """The maximum number of rows in a batch of several groups."""
 GROUP_COPIES = 4
 """DuckDB may use `memory_bytes` plus this many times a large group's size, and then it spills."""
