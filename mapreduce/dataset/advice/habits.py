@@ -275,7 +275,7 @@ KEYWORDS = {
     },
     **dict.fromkeys(["sum", "mean", "min", "max"], _OF_STATISTIC),
     "show": {"n truncate": "ds.show(5)"},
-    "top": {"by per partition_by": _TOP_OF_GROUPS},
+    "top": {"by per": _TOP_OF_GROUPS},
     "take": {"n": "ds.take(5)"},
     "iter_batches": {"batch_size batch_format": _ITERATE},
     "write": {
