@@ -64,7 +64,7 @@ class Loaded:
     @functools.cached_property
     def reloads(self) -> ReloadWatch:
         state = self.code.state
-        return ReloadWatch(state.caches, [function.__code__ for function in state.own_functions])
+        return ReloadWatch(state.caches, [function.__code__ for function in state.functions])
 
     @functools.cached_property
     def libraries(self) -> dict[str, str]:

@@ -7,7 +7,5 @@ uses          finds the kept functions that a run uses
 resting       the child's side: unloads the job after a run
 kept_results  the results, and whether a later run may use them
 own_objects   finds references to the user's code in a result
-sources       checks whether the files behind a result have changed
-path_calls    intercepts the paths that code tests or builds
 reloads       tells the user about slow loads that each run repeats
 """

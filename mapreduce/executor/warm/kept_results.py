@@ -22,6 +22,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 from mapreduce.engine.plan.specs import Dependency, JobSpec
 from mapreduce.engine.usercode import awaiting, current, program_arguments
+from mapreduce.engine.usercode.file_use import files, watching
+from mapreduce.engine.usercode.file_use.sources import Sources
 from mapreduce.engine.usercode.isolation import randomness
 from mapreduce.engine.usercode.isolation.per_process import current_scope
 from mapreduce.engine.usercode.isolation.taskcode import LoadedOnce
@@ -30,8 +32,6 @@ from mapreduce.engine.usercode.settings.table import SETTINGS
 from mapreduce.executor.messages import KeptFunction
 from mapreduce.executor.warm import own_objects
 from mapreduce.executor.warm.reloads import Load, Reloads
-from mapreduce.executor.warm.sources import Sources
-from mapreduce.features.reuse.code import files, watching
 
 if TYPE_CHECKING:
     from mapreduce.features.reuse.code.reach import Reach
@@ -342,7 +342,8 @@ def _adopt(kept: _Kept, spec: JobSpec, classes: list[type], named: dict[str, str
     ]:
         return f"{new[0]} of depends_on has changed"
     changed = {path for path, _ in named.items() ^ kept.named.items()}
-    changed = {path for path in changed if files.absolute(path) not in kept.sources.written}
+    written = set(kept.sources.written.values())
+    changed = {path for path in changed if files.absolute(path) not in written}
     if changed or not kept.sources.is_current():
         return f"{min(changed, default='a file')}, on which it depends, has changed"
     if not kept.seeds.items() <= randomness.states().items():

@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 
 from mapreduce.engine.usercode.shipping import pickling
 from mapreduce.engine.usercode.shipping.ownership import is_own
+from mapreduce.engine.usercode.walk import function_in
 from mapreduce.features.own_modules import trees
-from mapreduce.features.own_modules.search import function_in
 from mapreduce.features.own_modules.value_file import Value
 from mapreduce.features.reuse.code.values import Digests
 

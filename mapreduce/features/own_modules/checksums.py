@@ -15,6 +15,7 @@ from typing import Any
 from mapreduce.engine.usercode.isolation.namespaces import Parts
 from mapreduce.engine.usercode.isolation.randomness import is_generator
 from mapreduce.engine.usercode.shipping.ownership import is_own
+from mapreduce.engine.usercode.walk import attributes_of
 from mapreduce.features.reuse.code.values import Digests
 
 MAX_ITEMS = 100_000
@@ -39,14 +40,6 @@ def checksum(
     except Exception:  # The value is too large or too deep, or another thread is changing it.
         text = f"{type(value).__qualname__} {_length(value)}"
     return zlib.crc32(text.encode(errors="replace"))
-
-
-def attributes_of(value: Any) -> Mapping[str, Any]:
-    """Return a copy of an object's `__dict__`, bypassing its class's attribute hooks."""
-    try:
-        return dict(object.__getattribute__(value, "__dict__"))
-    except (AttributeError, TypeError):
-        return {}
 
 
 def _length(value: Any) -> int | None:

@@ -10,9 +10,9 @@ from collections.abc import Iterable
 from types import ModuleType
 from typing import Any
 
+from mapreduce.engine.usercode.walk import attributes_of
 from mapreduce.errors import JobError
 from mapreduce.features.own_modules import fresh_import
-from mapreduce.features.own_modules.checksums import attributes_of
 from mapreduce.features.own_modules.search import namespace
 from mapreduce.features.own_modules.value_file import Contents, Variable
 

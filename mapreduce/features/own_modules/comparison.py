@@ -10,8 +10,9 @@ from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.usercode.shipping.loading import SentModule
 from mapreduce.engine.usercode.shipping.ownership import location_of
 from mapreduce.engine.usercode.shipping.stored_code import secrets_in
+from mapreduce.engine.usercode.walk import attributes_of
 from mapreduce.features.own_modules import OWN_MODULES
-from mapreduce.features.own_modules.checksums import attributes_of, checksum
+from mapreduce.features.own_modules.checksums import checksum
 
 _NAMED = 5
 """How many variables a warning names."""

@@ -19,10 +19,9 @@ from mapreduce.engine.plan.specs import SideFile
 from mapreduce.engine.usercode.shipping.imports import codes_in
 from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.engine.usercode.shipping.source_check import parsed
+from mapreduce.engine.usercode.walk import attributes_of, function_in
 from mapreduce.errors import JobError
-from mapreduce.features.own_modules.checksums import attributes_of
 from mapreduce.features.own_modules.repeated_imports import Source
-from mapreduce.features.own_modules.search import function_in
 
 
 class _Seen(NamedTuple):

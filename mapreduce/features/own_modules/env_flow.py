@@ -15,8 +15,8 @@ from typing import Any
 
 from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.engine.usercode.shipping.pickling import own_modules
+from mapreduce.engine.usercode.walk import attributes_of
 from mapreduce.features.own_modules import collector
-from mapreduce.features.own_modules.checksums import attributes_of
 from mapreduce.features.own_modules.env_reads import (
     ADDED_LINES,
     FUNCTIONS,

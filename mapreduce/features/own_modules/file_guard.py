@@ -21,8 +21,8 @@ from typing import Any
 
 from dynamo.system import lookup
 from mapreduce.engine.usercode import frames
+from mapreduce.engine.usercode.file_use import watching
 from mapreduce.engine.usercode.stopping import stop
-from mapreduce.features.reuse.code import watching
 
 MAX_COPIED_BYTES = 16 << 20
 """A larger file that is opened for reading and writing is taken for a database, and not guarded."""

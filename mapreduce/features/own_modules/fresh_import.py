@@ -21,8 +21,8 @@ from typing import Any, TypeVar
 
 from mapreduce.engine.usercode.shipping import loading
 from mapreduce.engine.usercode.shipping.pickling import own_modules
+from mapreduce.engine.usercode.walk import attributes_of
 from mapreduce.features.own_modules import beside
-from mapreduce.features.own_modules.checksums import attributes_of
 from mapreduce.features.own_modules.search import namespace
 from mapreduce.features.own_modules.trees import Tree, tree_of
 from mapreduce.features.own_modules.value_file import Contents, Variable

@@ -11,7 +11,7 @@ from types import CellType, FunctionType
 from typing import Any
 
 from mapreduce.engine.usercode.shipping.ownership import is_own
-from mapreduce.features.own_modules.checksums import attributes_of
+from mapreduce.engine.usercode.walk import attributes_of
 
 MAX_ENTRIES = 1000
 """The entries of a larger dict are data rather than settings, and are not examined."""

@@ -19,6 +19,7 @@ from typing import Any, BinaryIO
 
 from mapreduce.engine.usercode.isolation.namespaces import Parts
 from mapreduce.engine.usercode.shipping.ownership import is_own
+from mapreduce.engine.usercode.walk import attributes_of, function_in
 from mapreduce.features.own_modules import (
     cached_results,
     clients,
@@ -28,8 +29,8 @@ from mapreduce.features.own_modules import (
     value_file,
 )
 from mapreduce.features.own_modules.cached_results import SMALL_BYTES
-from mapreduce.features.own_modules.checksums import attributes_of, checksum
-from mapreduce.features.own_modules.search import Search, comes_with_use, function_in, wrappers
+from mapreduce.features.own_modules.checksums import checksum
+from mapreduce.features.own_modules.search import Search, comes_with_use, wrappers
 from mapreduce.features.own_modules.trees import ATOMS, MAX_DEPTH, MAX_PARTS
 from mapreduce.features.own_modules.value_file import (
     OFFSET_BYTES,
@@ -52,7 +53,7 @@ def write(
     """Write the variables that `search` finds, and return their modules. See `Contents.env`."""
     found = {}
     calls: dict[int, list[cached_results.Call]] = {}
-    for place, value in search.variables():
+    for place, value in search.values():
         found[place] = value, checksum(value, {}, search.enter)
         if id(value) not in calls:
             calls[id(value)] = cached_results.calls_of(value)

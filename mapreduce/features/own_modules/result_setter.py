@@ -14,9 +14,10 @@ import sys
 from typing import Any
 
 from mapreduce.engine.usercode.shipping.ownership import is_own
+from mapreduce.engine.usercode.walk import attributes_of
 from mapreduce.errors import JobError
 from mapreduce.features.own_modules import cached_results, fresh_import, holders, trees, value_file
-from mapreduce.features.own_modules.checksums import attributes_of, checksum
+from mapreduce.features.own_modules.checksums import checksum
 from mapreduce.features.own_modules.search import namespace
 from mapreduce.features.own_modules.setter import (
     MISSING,

@@ -10,21 +10,19 @@ from abc import ABCMeta
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from enum import Enum
-from types import BuiltinFunctionType, CodeType, FunctionType, MappingProxyType, ModuleType
+from types import BuiltinFunctionType, CodeType, FunctionType, ModuleType
 from typing import Any
 
 from mapreduce.engine.usercode.shipping import lazy_imports
-from mapreduce.engine.usercode.shipping.imports import codes_in, imported_by
 from mapreduce.engine.usercode.shipping.loading import SentModule
 from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.engine.usercode.shipping.pickling import own_modules
+from mapreduce.engine.usercode.walk import Space, Walk, attributes_of, function_in
 from mapreduce.features.own_modules import holders, writes
-from mapreduce.features.own_modules.checksums import attributes_of
 from mapreduce.values.snapshots import IMMUTABLE
 
 _CALLED_WITHOUT_NAME = {"__call__", "__enter__", "__getattr__", "setup", "map", "reduce"}
 """The methods that Python or the engine calls."""
-_LOOKUPS_BY_NAME = "getattr", "globals", "vars"
 _IMPORTS_BY_NAME = {"import_module"}, {"__import__"}, {"sys", "modules"}
 _MAX_WRAPPERS = 20
 _CODE = ModuleType, type, FunctionType, BuiltinFunctionType
@@ -32,92 +30,82 @@ _WITH_CONTENT = (Enum, dict, list, set, frozenset, tuple, str, bytes, int, float
 """Base classes whose instances hold data outside their attributes, and so are compared whole."""
 
 
-class Search:
+class Search(Walk):
     """Follows the names in the user's functions through the user's modules, classes and objects.
 
     Only variables of the modules for which `is_imported` is True are found.
     """
 
     def __init__(self, code: Iterable[Any], is_imported: Callable[[str], bool]) -> None:
+        super().__init__()
         self._is_imported = functools.cache(is_imported)
-        self.names: set[str] = set()
-        """The names that the functions use."""
-        self.late_modules: set[str] = set()
-        """The modules that functions import when they are called, or that define a root's name."""
+        self._looked_up: set[str] = set()
+        """The modules in which tasks look up a root, or that the code names in a string."""
         self.held: dict[int, object] = {}
         """The objects in the default arguments and closures of imported functions, by their ids."""
-        self._strings: set[str] = set()
-        """The string constants of the functions, which a lookup by name may receive."""
         self._values: set[str] = set()
         """The strings in the variables that were found."""
         self._held_names: set[str] = set()
-        self._functions: list[FunctionType] = []
         self._methods: set[FunctionType] = set()
-        self._entered: dict[int, object] = {}
         self._owners: dict[str, Any] = {}
         """The modules, classes and objects to search, by the prefix of their attributes' places."""
+        self._prefixes_of: dict[Space, str] = {}
         self._found: set[str] = set()
         for root in code:
             self.enter(root)
             if not isinstance(root, ModuleType) and self._has_imported(root.__module__):
                 self.enter(sys.modules[root.__module__])  # Tasks look it up there by name.
                 if "<" not in getattr(root, "__qualname__", "<"):
-                    self.late_modules.add(root.__module__)
+                    self._looked_up.add(root.__module__)
                 self.names.update(getattr(root, "__qualname__", "").split("."))
+        self._visit_waiting()
 
     def _has_imported(self, module: object) -> bool:
         is_module = isinstance(module, str) and sys.modules.get(module) is not None
         return is_module and self._is_imported(module) and is_own(str(module))
 
-    def enter(self, value: Any, place: str = "") -> None:
-        """Add a value to the search. `place` names the variable that holds it, if known."""
-        if id(value) in self._entered:
-            return
-        self._entered[id(value)] = value
-        kind = type(value)
-        if issubclass(kind, ModuleType):
-            if self._has_imported(name := attributes_of(value).get("__name__")):
-                self._owners[f"{name}:"] = value
-        elif kind is FunctionType:
-            self._enter_function(value)
-        elif issubclass(kind, type):
-            self._enter_class(value)
-        elif kind in (classmethod, staticmethod, property, functools.cached_property):
-            self.enter(function_in(value))
-        elif kind is functools.singledispatchmethod:
-            self.enter(value.dispatcher)
-        elif "__wrapped__" in attributes_of(value):
-            self.enter(value.__wrapped__)
-        elif place and not issubclass(kind, _WITH_CONTENT):
-            is_namespace = kind.__name__.endswith("Namespace")
-            if is_namespace or self._has_imported(kind.__module__):
-                self._owners[f"{place}."] = value
-                self.enter(kind)
+    def _search(self, prefix: str, owner: Any) -> None:
+        self._owners[prefix] = owner
+        self._prefixes_of[self._open(attributes_of(owner))] = prefix
 
-    def _enter_function(self, function: FunctionType) -> None:
-        self.enter(vars(function).get("__wrapped__"))
-        if type(registry := vars(function).get("registry")) is MappingProxyType:
-            for implementation in registry.values():  # of a `singledispatch` function
-                self.enter(implementation)
-        module = function.__globals__.get("__name__", "")
-        if not is_own(module):
+    def _visit_module(self, module: ModuleType) -> None:
+        if self._has_imported(name := attributes_of(module).get("__name__")):
+            self._search(f"{name}:", module)
+
+    def _visit_class(self, kind: type) -> None:
+        if not self._has_imported(kind.__module__):
             return
-        lazy_imports.resolve([function])
-        self._functions.append(function)
-        for code in codes_in(function.__code__):
-            self.names.update(code.co_names)
-            self._strings.update(text for text in code.co_consts if isinstance(text, str))
-        if not self.names.isdisjoint(_LOOKUPS_BY_NAME):
-            self.names |= self._strings
-        imported = list(imported_by(function))
-        self.late_modules.update(filter(self._has_imported, imported))
-        for name in (module, *imported):
-            self.enter(sys.modules.get(name))
+        if "<locals>" not in kind.__qualname__ and not issubclass(kind, Enum):
+            self._search(f"{kind.__module__}:{kind.__qualname__}.", kind)
+        for part in list(vars(kind).values()):
+            self.enter(part)
+            if type(method := function_in(part)) is FunctionType:
+                self._methods.add(method)
+        super()._visit_class(kind)
+
+    def _visit_function(self, function: FunctionType) -> None:
+        if is_own(module := function.__globals__.get("__name__", "")):
+            lazy_imports.resolve([function])
         if self._has_imported(module):
+            self.enter(sys.modules[module])
             self._enter_held(function)
             prefix = f"{function.__module__}:{function.__qualname__}."
             if vars(function) and namespace(prefix) is function:
-                self._owners[prefix] = function
+                self._search(prefix, function)
+        super()._visit_function(function)
+
+    def _enter_variable(self, place: str, value: Any) -> None:
+        """Enter a value, and search its attributes if it is an object of the user's class."""
+        kind = type(value)
+        is_plain = not issubclass(kind, (*_CODE, *_WITH_CONTENT))
+        is_users = kind.__name__.endswith("Namespace") or self._has_imported(kind.__module__)
+        is_new = id(value) not in self._entered
+        if is_plain and is_users and is_new and "__wrapped__" not in attributes_of(value):
+            self._search(f"{place}.", value)
+            self.enter(kind)
+        if kind is str:
+            self._values.add(value)
+        self.enter(value)
 
     def _enter_held(self, function: FunctionType) -> None:
         """Find the variables to which a function refers by `rates=settings.RATES`, or a closure."""
@@ -150,45 +138,39 @@ class Search:
         """Enter the modules of `import_module("settings")` or `import_module(f"plugins.{n}")`."""
         if not any(map(self.names.issuperset, _IMPORTS_BY_NAME)):
             return
-        packages = tuple(text for text in self._strings if text.endswith("."))
+        packages = tuple(text for text in self.strings if text.endswith("."))
         for module in self._imported_modules:
             name = module.__name__
-            if name in self._strings or name in self._values or name.startswith(packages):
+            if name in self.strings or name in self._values or name.startswith(packages):
                 self.enter(module)
-                self.late_modules.add(name)
+                self._looked_up.add(name)
 
-    def _enter_class(self, kind: type) -> None:
-        if not self._has_imported(kind.__module__):
-            return
-        if "<locals>" not in kind.__qualname__ and not issubclass(kind, Enum):
-            self._owners[f"{kind.__module__}:{kind.__qualname__}."] = kind
-        parts = list(vars(kind).values())
-        self._methods.update(f for f in map(function_in, parts) if type(f) is FunctionType)
-        for part in (*parts, *kind.__bases__, type(kind)):
-            self.enter(part)
+    def _visit_waiting(self) -> None:
+        super()._visit_waiting()
+        self._enter_modules_named_by_strings()
+        super()._visit_waiting()
 
-    def variables(self) -> Iterator[tuple[str, Any]]:
+    def values(self) -> Iterator[tuple[str, Any]]:
         """Yield the place and value of each variable that the functions name, once each.
 
         The caller may extend the search with `enter` while it iterates.
         """
-        while new := [pair for pair in self._named() if pair[0] not in self._found]:
-            for place, value in new:
-                self._found.add(place)
-                self.enter(value, place)
-                if type(value) is str:
-                    self._values.add(value)
-                yield place, value
+        for space, names in self.variables():
+            prefix = self._prefixes_of.get(space)
+            for name in sorted(names & space.entries.keys()) if prefix else ():
+                place, value = f"{prefix}{name}", space.entries[name]
+                is_hidden = name.startswith("__") or place in self._found
+                if not (is_hidden or comes_with_use(self._owners[str(prefix)], name, value)):
+                    self._found.add(place)
+                    self._enter_variable(place, value)
+                    yield place, value
 
-    def _named(self) -> Iterator[tuple[str, Any]]:
-        self._enter_modules_named_by_strings()
-        for prefix, owner in self._owners.items():
-            attributes = attributes_of(owner)
-            for name in sorted(attributes.keys() & self.names):
-                if not (name.startswith("__") or comes_with_use(owner, name, attributes[name])):
-                    yield prefix + name, attributes[name]
+    # Results, valid once `values` is exhausted ---------------------------------------------------
 
-    # Results, valid once `variables` is exhausted ------------------------------------------------
+    @property
+    def late_modules(self) -> set[str]:
+        """The modules that functions import when they are called, or that define a root's name."""
+        return self._looked_up.union(filter(self._has_imported, self.imports))
 
     def modules(self) -> tuple[str, ...]:
         """Return the user modules that the code reaches and that tasks import."""
@@ -226,7 +208,7 @@ class Search:
 
     def decorated(self) -> list[str]:
         """Return the prefixes of the imported functions that are hidden by a wrapper."""
-        wrappers = (f for f in self._functions if "__wrapped__" in vars(f))
+        wrappers = (f for f in self.functions if "__wrapped__" in vars(f))
         imported = (f for f in wrappers if self._has_imported(f.__module__))
         return sorted({f"{f.__module__}:{f.__qualname__}." for f in imported})
 
@@ -286,7 +268,7 @@ class Search:
         return {name for name, count in counts.items() if count == 1}
 
     def _called(self) -> Iterator[CodeType]:
-        for function in self._functions:
+        for function in self.functions:
             name = function.__name__
             is_named = name in self.names or name in _CALLED_WITHOUT_NAME
             if function not in self._methods or (is_named and name != "__init__"):
@@ -294,7 +276,7 @@ class Search:
 
     def _constructors(self) -> list[CodeType]:
         """Return the `__init__` methods of the classes that the job's code names."""
-        codes = (function.__code__ for function in self._functions)
+        codes = (function.__code__ for function in self.functions)
         constructors = (code for code in codes if code.co_name == "__init__")
         return [c for c in constructors if self.names.intersection(c.co_qualname.split(".")[-2:])]
 
@@ -307,7 +289,7 @@ class Search:
 
         Changes through a default argument or a closure are not visible, so they are assumed.
         """
-        codes = [f.__code__ for f in self._functions if f.__name__ != "__init__"]
+        codes = [f.__code__ for f in self.functions if f.__name__ != "__init__"]
         blocks = (b for code in codes + self._constructors() for b in writes.blocks_of(code))
         return self._held_names.union(*(block.own for block in blocks))
 
@@ -331,13 +313,6 @@ def wrappers(prefix: str) -> list[FunctionType]:
         chain.append(chain[-1].__wrapped__)
     functions = (outer for outer in chain[:-1] if type(outer) is FunctionType)
     return [outer for outer in functions if is_own(outer.__globals__.get("__name__", ""))]
-
-
-def function_in(method: Any) -> Any:
-    """Unwrap a property, class method or static method. Return any other value unchanged."""
-    inner = {property: "fget", functools.cached_property: "func"}.get(type(method), "__func__")
-    is_wrapped = type(method) in (classmethod, staticmethod, property, functools.cached_property)
-    return getattr(method, inner) if is_wrapped else method
 
 
 def comes_with_use(owner: Any, name: str, value: Any) -> bool:

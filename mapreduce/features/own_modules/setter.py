@@ -24,6 +24,7 @@ from pathlib import Path
 from typing import Any
 
 from mapreduce.engine.usercode.isolation.namespaces import Parts
+from mapreduce.engine.usercode.walk import attributes_of
 from mapreduce.errors import JobError
 from mapreduce.features.own_modules import (
     env_flow,
@@ -32,7 +33,7 @@ from mapreduce.features.own_modules import (
     trees,
     value_file,
 )
-from mapreduce.features.own_modules.checksums import attributes_of, checksum
+from mapreduce.features.own_modules.checksums import checksum
 from mapreduce.features.own_modules.env_watch import Position
 from mapreduce.features.own_modules.search import namespace, wrappers
 from mapreduce.features.own_modules.trees import ATOMS, Steps, Tree

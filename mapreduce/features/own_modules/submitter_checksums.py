@@ -44,7 +44,7 @@ def compared(
 def _with_checksums(search: Search, sent: Collection[str], env: Mapping[str, str]) -> Compared:
     # Mask secrets, because any user can read a checksum and could use it to confirm a guess.
     secrets = secrets_in(env)
-    sums = {place: checksum(value, secrets, search.enter) for place, value in search.variables()}
+    sums = {place: checksum(value, secrets, search.enter) for place, value in search.values()}
     modules = {place.partition(":")[0] for place in sums}
     caches = search.caches()
     assigned = search.assigned()

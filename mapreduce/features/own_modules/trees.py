@@ -11,7 +11,8 @@ from types import FunctionType, ModuleType
 from typing import Any, NamedTuple
 
 from mapreduce.engine.usercode.shipping.ownership import is_own
-from mapreduce.features.own_modules.checksums import attributes_of, checksum
+from mapreduce.engine.usercode.walk import attributes_of
+from mapreduce.features.own_modules.checksums import checksum
 from mapreduce.features.own_modules.search import comes_with_use
 
 MAX_PARTS = 1000

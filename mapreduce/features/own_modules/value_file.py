@@ -26,8 +26,7 @@ from typing import Any, BinaryIO, Literal, NamedTuple
 from dynamo.system import lookup
 from mapreduce.engine.usercode.shipping import pickling
 from mapreduce.engine.usercode.shipping.ownership import is_own
-from mapreduce.features.own_modules.checksums import attributes_of
-from mapreduce.features.own_modules.search import function_in
+from mapreduce.engine.usercode.walk import attributes_of, function_in
 from mapreduce.features.own_modules.trees import ATOMS, MAX_PARTS, Tree
 
 OFFSET_BYTES = 8

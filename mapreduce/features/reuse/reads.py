@@ -21,9 +21,9 @@ import msgspec
 from msgspec.structs import replace
 
 from mapreduce.engine.runs.run import Run
+from mapreduce.engine.usercode.file_use.files import has_py_suffix
 from mapreduce.features.outcomes import CodePrint, Reads, StepPrints
 from mapreduce.features.reuse import effects
-from mapreduce.features.reuse.code.files import has_py_suffix
 from mapreduce.features.reuse.code.messages import (
     ANY,
     ARGUMENTS,

@@ -137,7 +137,7 @@ def _refuse_lost_changes(state: CodeState) -> None:
     """Refuse changes to cached results, because the caches are cleared after the first task."""
     try:
         modules = {cached.__module__ for cached in state.caches}
-        lost_changes.check([*state.caches, *state.own_functions], modules)
+        lost_changes.check([*state.caches, *state.functions], modules)
     except JobError:
         state.caches.clear()  # The program keeps its results, so a second try fails too.
         raise

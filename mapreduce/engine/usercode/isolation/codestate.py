@@ -1,10 +1,9 @@
 """Undoes what tasks change in the job's code, so that each task starts with the code as loaded.
 
 A task can bind names (of modules, classes, functions and closures) to other objects, and it can
-change the objects. `CodeState` finds all names that the job's code can reach through code of the
-user. It saves their objects, and a pickle of those that can change. Classes and functions are not
-copied, so objects of the job's classes stay valid in the next task. The state of installed packages
-is neither saved nor restored.
+change the objects. `CodeState` saves the object of each name that the `walk` reaches, and a pickle
+of the objects that can change. Classes and functions are not copied, so objects of the job's
+classes stay valid in the next task. The state of installed packages is neither saved nor restored.
 
 If the globals together exceed 64 MiB, no pickle is kept, so a change is undone by reloading the
 whole job file. If a global can't be pickled, changes inside it are neither detected nor undone.
@@ -16,15 +15,15 @@ import io
 import sys
 import threading
 import weakref
-from collections import Counter, deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Set
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Set
 from types import FunctionType, ModuleType
 from typing import Any, BinaryIO, cast
 
 from mapreduce.api import Step
 from mapreduce.engine.usercode.isolation import per_process
 from mapreduce.engine.usercode.isolation.installed import Installed
-from mapreduce.engine.usercode.isolation.namespaces import Names, Parts, names_in
+from mapreduce.engine.usercode.isolation.namespaces import Names, Parts
 from mapreduce.engine.usercode.isolation.randomness import generators_in, is_generator
 from mapreduce.engine.usercode.isolation.sharing import (
     CODE,
@@ -37,6 +36,7 @@ from mapreduce.engine.usercode.isolation.sharing import (
 )
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.engine.usercode.shipping.ownership import forget_modules, is_own
+from mapreduce.engine.usercode.walk import Walk
 
 KEPT_BYTES = 64 << 20
 """The size above which a snapshot is kept only as a digest, so that a change forces a reload."""
@@ -67,7 +67,7 @@ _PYTHON_NAMES = {
 """Names that Python itself sets in modules and classes."""
 
 
-class CodeState:
+class CodeState(Walk):
     """A restorable snapshot of the variables and objects that a program's tasks can change."""
 
     def __init__(
@@ -81,6 +81,7 @@ class CodeState:
 
         If these are part of a larger program, `whole` is that program's state.
         """
+        super().__init__()
         self._whole = whole
         self._program = {"program": program}
         self._kept_bytes = kept_bytes
@@ -91,15 +92,10 @@ class CodeState:
         """The function `__dict__`s that were empty, and that `restore` empties again."""
         self.caches: list[Any] = []
         """The user's functions with `functools.cache` or `lru_cache`."""
-        self.own_functions: list[FunctionType] = []
-        """The user's functions that the program can reach."""
-        self.names: set[str] = set()
-        """The names that those functions use."""
         self._shared: dict[int, Any] = {}
         """Objects that are never copied, by id."""
         self._made = per_process.result_ids()
         self._is_complete = False
-        self._todo: deque[Any] = deque()
         self._changeable: list[tuple[Names, int]] = []
         """The location of each mutable object, as its namespace and its index there."""
         self._sizes: Counter[str] = Counter()
@@ -111,8 +107,8 @@ class CodeState:
         self._save(self._program, {"program"})
         for module in modules:
             self._save(vars(module), None)
-        while self._todo:
-            self._follow(self._todo.popleft())
+        for space, names in self.variables():
+            self._save(cast(Any, space.entries), None if "globals" in space.named else names)
         self._saved = self._unchanged = self._pickled()
         self._is_complete = True
 
@@ -277,7 +273,7 @@ class CodeState:
         return pickled.size_bytes
 
     def _is_constant(self, value: Any) -> bool:
-        """Return whether an object needs no copy, and queue any code in it for `_follow`."""
+        """Return whether an object needs no copy, and enter any code in it."""
         kind = type(value)  # A proxy's `__class__` would be the class of its target.
         if kind in PLAIN:
             return True
@@ -300,42 +296,36 @@ class CodeState:
         return not str(type(value).__module__).startswith(_OF_PROGRAM) and value in self._installed
 
     def _is_shared(self, value: Any) -> bool:
-        """Return whether all tasks share an object. If it is code, queue it for `_follow`."""
+        """Return whether all tasks share an object. If it is code, enter it."""
         if id(value) in self._shared:
             return True
         if not self._is_foreign(value):
             return False
         if not self._is_complete:
             self._shared[id(value)] = value
-            if issubclass(type(value), CODE):
-                self._todo.append(value)
+            if issubclass(type(value), (*CODE, ModuleType)):
+                self.enter(value)
         return True
 
-    def _follow(self, value: Any) -> None:
-        """Save the names of a class or function, and of the code that it refers to."""
-        match value:
-            case FunctionType() if not is_mock(value):
-                self._follow_function(value)
-            case type() if is_own(value.__module__) and not value.__flags__ & _IMMUTABLE_TYPE:
-                write = functools.partial(type.__setattr__, value)
-                remove = functools.partial(type.__delattr__, value)
-                names = self._names[id(value)] = Names(vars(value), write, remove)
-                self._add(names, None)
-                self._is_constant((*value.__bases__, type(value)))
-            case functools._lru_cache_wrapper() if is_own(value.__module__):
-                self.caches.append(value)
-                self._is_shared(value.__wrapped__)
-            case classmethod() | staticmethod():
-                self._is_constant(value.__func__)
-            case property():
-                self._is_constant((value.fget, value.fset, value.fdel))
-            case functools.cached_property():
-                self._is_constant(value.func)
+    def _visit_class(self, kind: type) -> None:
+        if not kind.__flags__ & _IMMUTABLE_TYPE:
+            write = functools.partial(type.__setattr__, kind)
+            remove = functools.partial(type.__delattr__, kind)
+            names = self._names[id(kind)] = Names(vars(kind), write, remove)
+            self._add(names, None)
+            super()._visit_class(kind)
 
-    def _follow_function(self, function: FunctionType) -> None:
+    def _visit_object(self, value: Any) -> None:
+        if type(value) is functools._lru_cache_wrapper:
+            if not is_own(value.__module__):
+                return
+            self.caches.append(value)
+        super()._visit_object(value)
+
+    def _visit_function(self, function: FunctionType) -> None:
         module_names = function.__globals__
         is_users = is_own(module_names.get("__name__", ""))
-        if not is_users and module_names.get(function.__name__) is function:
+        if is_mock(function) or (not is_users and module_names.get(function.__name__) is function):
             return
         if function.__closure__ or function.__defaults__:
             parts = Parts(function)
@@ -347,26 +337,4 @@ class CodeState:
             self._save(function.__dict__, None)
         else:
             self._empty_attributes.append(function.__dict__)
-        if is_users:
-            self.own_functions.append(function)
-            self._follow_names(module_names, names_in(function.__code__))
-
-    def _follow_names(self, module_names: dict[str, Any], names: frozenset[str]) -> None:
-        """Save the `names` that a function uses: globals, modules, and names in these modules."""
-        self.names |= names
-        spaces = deque([module_names, *_modules(sys.modules, names)])
-        done = set[int]()
-        while spaces:
-            space = spaces.popleft()
-            if id(space) not in done:
-                done.add(id(space))
-                self._save(space, None if "globals" in names else names)
-                spaces += _modules(space, names)
-
-
-def _modules(space: Mapping[str, Any], names: Set[str]) -> Iterator[dict[str, Any]]:
-    """Yield the namespaces of the user modules that `space` binds to any of `names`."""
-    for name in names & space.keys():
-        module = space[name]
-        if issubclass(type(module), ModuleType) and is_own(module.__name__):
-            yield vars(module)
+        super()._visit_function(function)

@@ -116,6 +116,6 @@ def is_unused_since(generator: Any, number: int) -> bool:
 def named_by(program: Program) -> list[str]:
     """Return the keys of the generators that a job's code names, and so may draw from."""
     state = CodeState(program, kept_bytes=0)
-    named = list(map(NamedGenerators, state.own_functions))
+    named = list(map(NamedGenerators, state.functions))
     modules = (module for module in randomness.modules() if any(module in n for n in named))
     return [module.__name__ for module in modules] + [str(peek(g)) for g in state.generators]

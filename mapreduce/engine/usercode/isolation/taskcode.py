@@ -246,7 +246,7 @@ class TaskCode:
         with working_in(self._folder):
             while True:
                 state = CodeState(program, math.inf if self._is_running else KEPT_BYTES)
-                if not lazy_imports.resolve(state.own_functions):
+                if not lazy_imports.resolve(state.functions):
                     return state
 
     def _reload(self) -> None:

@@ -2,8 +2,7 @@
 
 They are computed in a task process. All user code is included: modules by their syntax trees,
 and globals by their values. A stage omits only definitions that are used elsewhere and that it
-never mentions, so a mistake causes a rerun rather than a wrong result. Bytecode is never
-interpreted, because it differs between Python versions.
+never mentions, so a mistake causes a rerun rather than a wrong result.
 
 task, steps   the entry points, which fingerprint a loaded program; read `steps` first
 messages      the task types that request fingerprints
@@ -14,8 +13,8 @@ statements, mentions, values
 origins, libraries, settings
               the user's modules; the libraries that code names; process settings
 sent, scripts side files; the scripts, modules and programs of executables
-named, files  the files and variables that code names; file versions
-recording     what a task has depended on, which `watching` and `loaded_libraries` observe
+named         the files and variables that code names
+recording     what a task has depended on, which `usercode.file_use` and `loaded_libraries` observe
 changes       whether a fingerprinted file has changed during the run
 dependencies  the paths and values that a job declares with `depends_on`
 """

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from dynamo.system import lookup
 from mapreduce.engine.plan.specs import Dependency
-from mapreduce.features.reuse.code import files
+from mapreduce.engine.usercode.file_use import files
 
 
 def first_change(

@@ -12,8 +12,8 @@ from types import FunctionType, MethodType
 from typing import Any
 
 from mapreduce.engine.plan.specs import Dependency
+from mapreduce.engine.usercode.file_use import files
 from mapreduce.errors import JobError
-from mapreduce.features.reuse.code import files
 from mapreduce.features.reuse.code.messages import DECLARED
 from mapreduce.features.reuse.code.values import Digests
 

@@ -11,8 +11,8 @@ import sys
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from mapreduce.engine.usercode.file_use.files import digest_of_code
 from mapreduce.engine.usercode.shipping.ownership import location_of
-from mapreduce.features.reuse.code.files import digest_of_code
 
 OURS = ("mapreduce", "dynamo")
 """The modules of this package."""

@@ -21,8 +21,8 @@ from types import ModuleType
 from typing import NamedTuple
 
 from dynamo.system import lookup
+from mapreduce.engine.usercode.file_use import files
 from mapreduce.engine.usercode.shipping.ownership import location_of
-from mapreduce.features.reuse.code import files
 
 _INSTALLED = re.compile(r"(.*/(?:site|dist)-packages)/([^/]+)")
 _VERSION = re.compile(rb"^Version: *(\S+)", re.MULTILINE)

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from types import CodeType
 from typing import Any, NamedTuple
 
-from mapreduce.engine.usercode.shipping.imports import codes_in, with_packages
+from mapreduce.engine.usercode.shipping.imports import codes_in
 
 _WORD = re.compile(r"[^\W\d]\w*")
 
@@ -34,14 +34,6 @@ def of_code(code: CodeType, docstring: object = None) -> Mentions:
     names = (part for inner in codes for name in inner.co_names for part in name.split("."))
     texts = (text for inner in codes for text in _texts(inner.co_consts) if text is not docstring)
     return Mentions(frozenset(filter(str.isidentifier, names)), frozenset(texts))
-
-
-def possible_imports(code: CodeType, package: str) -> frozenset[str]:
-    """Guess the imports of code in `package` without source, by treating any name as a module."""
-    names = {name for inner in codes_in(code) for name in inner.co_names}
-    packages = list(with_packages(package)) if package else []
-    modules = {*names, *packages, *(f"{a}.{b}" for a in packages for b in names)}
-    return frozenset(filter(None, modules))
 
 
 def words_in(texts: Iterable[str]) -> set[str]:

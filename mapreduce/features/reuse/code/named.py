@@ -47,8 +47,8 @@ from typing import NamedTuple
 from mapreduce.data.held_files import identity, read_safely
 from mapreduce.data.locations import cache_home
 from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.usercode.file_use import files
 from mapreduce.features.remembering import FOLDER_SUFFIX
-from mapreduce.features.reuse.code import files
 from mapreduce.features.reuse.code.mentions import words_in
 from mapreduce.features.reuse.code.messages import VARIABLE
 

@@ -11,10 +11,11 @@ from types import BuiltinFunctionType, FunctionType
 from typing import Any
 
 from mapreduce.api import Input, Step
+from mapreduce.engine.usercode.file_use import files
 from mapreduce.engine.usercode.shipping.imports import location_of_name, with_packages
 from mapreduce.engine.usercode.shipping.loading import MODULE, SentModule
 from mapreduce.engine.usercode.shipping.ownership import is_own, is_own_file, location_of
-from mapreduce.features.reuse.code import files, statements
+from mapreduce.features.reuse.code import statements
 from mapreduce.features.reuse.code.parts import names_in
 
 Namespace = dict[str, Any]

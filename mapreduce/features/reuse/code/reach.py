@@ -1,8 +1,8 @@
 """Finding and digesting the code and values that one stage can use.
 
-This covers all values reachable from the stage's code, and every definition whose name occurs
-in them as a variable, as an attribute or inside a string. User code is followed, and a class
-is included with all its methods. For library code, only its name and library are recorded.
+This extends the `walk`: the words in strings count as names, and the statements that define a
+global are followed too. A class is included with all its methods. For library code, only its name
+and library are recorded.
 
 If a function contains an `import` statement, the whole imported module is included. If the code
 looks up a computed name with `getattr`, `eval` or `globals()`, all definitions are included. The
@@ -12,18 +12,19 @@ subclasses of a user's class are included too, because code can find them withou
 import functools
 import sys
 from collections import Counter, deque
-from collections.abc import Callable, Iterable, Set
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from types import FunctionType, ModuleType
 from typing import Any
 
 from mapreduce.api import TaskObject
+from mapreduce.engine.usercode.file_use.files import file_digest, is_visible_file
 from mapreduce.engine.usercode.shipping import lazy_imports
 from mapreduce.engine.usercode.shipping.imports import with_packages
 from mapreduce.engine.usercode.shipping.loading import MODULE
 from mapreduce.engine.usercode.shipping.ownership import is_own
+from mapreduce.engine.usercode.walk import Walk
 from mapreduce.features.reuse.code import mentions, origins, parts, statements
-from mapreduce.features.reuse.code.files import file_digest, is_visible_file
 from mapreduce.features.reuse.code.mentions import Mentions
 from mapreduce.features.reuse.code.origins import Module, Modules, Namespace, place
 from mapreduce.features.reuse.code.statements import Statement
@@ -37,28 +38,24 @@ _LOOKS_UP = {
 _IMPORTS = {"__import__", "import_module", "spec_from_file_location", "run_path", "run_module"}
 
 
-class Reach:
+class Reach(Walk):
     """The code and values that are reachable from one stage, and their digests.
 
     Pass the stage's code to `add`, then call `follow_values` and `follow_sources`.
     """
 
     def __init__(self, modules: Modules) -> None:
+        super().__init__()
+        self.names.add("__getattr__")
         self.ingredients: dict[str, str] = {}
         """The digest of each reached definition or value, by a label that users can read."""
         self.never = ""
         """The reason why this code can never be reused, or "" if it can."""
         self.libraries: set[str] = set()
         """The top-level library modules that the code uses."""
-        self.words = {"__getattr__"}
-        """All names in the reached code, and all words in its strings."""
         self.texts: set[str] = set()
-        self.functions: list[FunctionType] = []
-        """The user's functions that the stage can reach."""
         self.all_functions: list[FunctionType] = []
         """The user's reached functions, plus the wrappers that library decorators have made."""
-        self.imports: set[str] = set()
-        """The modules that the reached code may import."""
         self.names_in_functions: set[str] = set()
         """The names used by functions that tasks may call, as opposed to import-time code."""
         self.looks_up = False
@@ -129,14 +126,14 @@ class Reach:
 
     def mention(self, mentioned: Mentions) -> None:
         self.imports.update(prefix for name in mentioned.imports for prefix in with_packages(name))
-        self.words |= mentioned.names
+        self.names |= mentioned.names
         self.texts |= mentioned.texts
         self._add_words(mentioned.texts)
 
     def _add_words(self, texts: Iterable[str]) -> None:
         """Record the words in strings, because a query or an annotation may name a global."""
         words = mentions.words_in(texts)
-        self.words |= words
+        self.names |= words
         self._in_texts |= words
 
     def follow_values(self) -> None:
@@ -152,11 +149,16 @@ class Reach:
                 self.never = self.never or str(error)
             for module in list(self.modules.values()):
                 self._follow_names(module)
+            for space, names in self.variables():
+                module = self.modules[id(space.entries)]
+                known = space.entries.keys() | module.names
+                for name in sorted(names & known - module.job_names):
+                    self.add_name(module, name)
             for base in self.classes:
                 self._follow_subclasses(base)
 
     def _size(self) -> int:
-        texts = sum(map(len, (self.words, self._in_texts, self.imports)))
+        texts = sum(map(len, (self.names, self._in_texts, self.imports)))
         return len(self.counted) + len(self._statements) + texts + self.looks_up
 
     def follow_sources(self) -> None:
@@ -173,14 +175,17 @@ class Reach:
         if module.is_imported and module.name != MODULE and (docstring := space.get("__doc__")):
             label = f"the docstring of {place(space)}"
             self._ingredient((id(space), "docstring"), label, lambda: parts.Prose(docstring))
-        for name in module.names:
-            if name in module.submodules and self._with_sources:
-                continue  # A submodule that the source uses is found by its import statement.
+        # A submodule that the source uses is found by its import statement.
+        hidden = module.submodules if self._with_sources else ()
+        visible = [name for name in module.names if name not in hidden]
+        if module.is_imported:
+            self._open(space, set(visible))
+        for name in visible:
             if name in module.job_names:
                 is_used = name in self.names_in_functions and name in module.source.in_functions
             elif module.is_imported:
-                is_used = self.looks_up or name in self.words or self._has(space.get(name))
-            else:  # `_follow_code` adds the globals that the module's own functions use.
+                is_used = self.looks_up or self._has(space.get(name))
+            else:  # The walk finds the globals that the module's own functions use.
                 is_used = name in self._in_texts
             if is_used:
                 self.add_name(module, name)
@@ -276,7 +281,7 @@ class Reach:
         if "<locals>" in qualified:
             self.factories.add((id(module.space), name))
         elif module.source.statements:
-            self.words.add(name)
+            self.names.add(name)
 
     def _module(self, module: ModuleType) -> str:
         if not origins.is_users(vars(module)):
@@ -320,7 +325,6 @@ class Reach:
         """
         self.all_functions.append(function)
         if origins.is_users(function.__globals__):
-            self.functions.append(function)
             self._follow_code(function)
         return parts.function_parts(function), self._annotations(function)
 
@@ -328,11 +332,9 @@ class Reach:
         space = function.__globals__
         module = self.add_module(space)
         mentioned = mentions.of_code(function.__code__, function.__doc__)
-        imports = self._imports_of(function, module, mentioned.names)
-        self.mention(mentioned._replace(imports=frozenset(imports)))
+        self._read(function)
+        self.mention(mentioned)
         self.code_files.add(function.__code__.co_filename)
-        for name in sorted(mentioned.names & space.keys() - module.job_names):
-            self.add_name(module, name)
         if self._with_sources:
             return
         aliases = (space[name] for name in mentioned.names if name in space)
@@ -350,15 +352,6 @@ class Reach:
             self._add_all_of(module)
 
     # Imports inside functions --------------------------------------------------------------------
-
-    def _imports_of(self, function: FunctionType, module: Module, names: Set[str]) -> set[str]:
-        if module.source.statements:
-            return {dotted for dotted in module.imports if dotted.rpartition(".")[2] in names}
-        possible = mentions.possible_imports(function.__code__, module.package)
-        packages = [
-            dotted for dotted in possible if origins.folder_of(self._known.location(dotted))
-        ]
-        return {*possible, *(f"{package}.{name}" for package in packages for name in names)}
 
     def _follow_imports(self) -> None:
         """Include the modules that the code may import, without importing them.

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from pathlib import Path
 from types import FrameType
-from typing import NamedTuple, TypeVar
+from typing import TypeVar
 
 from dynamo.system import lookup
 from mapreduce.api import Context
@@ -19,13 +19,15 @@ from mapreduce.data.inputs import naming
 from mapreduce.engine.plan import plan_version
 from mapreduce.engine.plan.specs import JobSpec, SubjobSpec, TaskSpec, slices_of
 from mapreduce.engine.usercode import frames, program_arguments
+from mapreduce.engine.usercode.file_use import files, watching
+from mapreduce.engine.usercode.file_use.recorder import FileRecorder, Read
 from mapreduce.engine.usercode.isolation.per_process import current_scope
 from mapreduce.engine.usercode.isolation.working_folder import current_folder
 from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.engine.usercode.task_context import RunningContext
 from mapreduce.features.environments.masking import masked_ours
 from mapreduce.features.outcomes import Reads
-from mapreduce.features.reuse.code import files, loaded_libraries, watching
+from mapreduce.features.reuse.code import loaded_libraries
 from mapreduce.features.reuse.code.messages import (
     ANY,
     ARGUMENTS,
@@ -49,13 +51,6 @@ MAX_FILES_WRITTEN = 100
 _SENT_MODULE = re.compile(r"/\.modules/[^/]+/(.+?)(/__init__)?\.py$")
 
 
-class _Read(NamedTuple):
-    """The state of a file when it was first opened."""
-
-    version: str
-    stamp: str
-
-
 class Recorder:
     """Records what one run's code depends on in this process, and which of it each task shares.
 
@@ -66,13 +61,13 @@ class Recorder:
         self._spec = spec
         self._scratch = str(scratch)
         self._libraries = loaded_libraries.LoadedLibraries()
-        self._files: dict[str, _Read] = {}
+        self._files: dict[str, Read] = {}
         """The files that count for every task from now on."""
         self._files_of_tasks = 0
-        self._files_of_last_task: dict[str, _Read] = {}
-        self._files_of_loads: dict[str, _Read] = {}
+        self._files_of_last_task: dict[str, Read] = {}
+        self._files_of_loads: dict[str, Read] = {}
         self._kept_loads = 0
-        self._written: dict[str, None] = {}
+        self._written: dict[str, str] = {}
         self._definitions: set[str] = set()
         self._context: dict[str, str] = {}
         self._error: OSError | None = None
@@ -226,11 +221,10 @@ class Recorder:
         return paths, [path for path in paths if re.search(r"[*?[]", path)]
 
 
-class _Opened:
+class _Opened(FileRecorder):
     """The files that user code reads and writes while the job loads, or during one attempt.
 
-    `is_input` tells whether an absolute path is input, which the fingerprints cover. Other
-    threads may record a file at any time, so iterate only over copies of the dicts.
+    `is_input` tells whether an absolute path is input, which the fingerprints cover.
     """
 
     def __init__(
@@ -241,30 +235,20 @@ class _Opened:
         *,
         is_loading: bool,
     ) -> None:
+        super().__init__(files.version if spec.reuses else files.stamp, MAX_FILES_READ)
         self._spec = spec
         self._scratch = scratch
         self._is_input = is_input
         self._is_loading = is_loading
         self.folder = current_folder()
         """The folder in which relative paths start."""
-        self.read: dict[str, _Read] = {}
         self.in_per_process: set[str] = set()
-        self.written: dict[str, None] = {}
         self.sent_modules: set[str] = set()
         """The imported modules that were sent with the job, as keys of `Reads.definitions`."""
-        self.error: OSError | None = None
-        """An error that prevented the recording of a file."""
 
     @functools.cached_property
     def _side_files(self) -> set[str]:
         return {os.path.normpath(Path(self.folder, side.path)) for side in self._spec.files}
-
-    def hear(self, path: str, flags: int | None, frame: FrameType) -> None:
-        """Record that user code opened `path`. `flags` is None for a listing or an import."""
-        try:
-            self._record(path, flags, frame)
-        except OSError as error:
-            self.error = error.with_traceback(None)
 
     def _record(self, path: str, flags: int | None, frame: FrameType) -> None:
         absolute = files.absolute(path)
@@ -280,25 +264,14 @@ class _Opened:
                 self.sent_modules.add(sent[1].replace("/", ".") + ":")
             return
         if path not in self.read and (is_shared or not self._is_input(absolute)):
-            self._add(path, absolute, flags)
+            super()._record(path, flags, frame)
         if is_shared and path in self.read:
             self.in_per_process.add(path)
-
-    def _add(self, path: str, absolute: str, flags: int | None) -> None:
-        if not files.is_data(absolute):
-            return
-        if watching.is_written(path, flags):
-            self.written[path] = None
-            return
-        is_read = flags is None or not files.is_visible_folder(path)
-        if is_read and len(self.read) <= MAX_FILES_READ:
-            stamp = files.stamp(path)
-            self.read[path] = _Read(files.version(path) if self._spec.reuses else stamp, stamp)
 
     def stamp(self, path: str) -> str:
         return files.stamp(os.path.join(self.folder, path))  # noqa: PTH118
 
-    def has_changed(self, path: str, read: _Read) -> bool:
+    def has_changed(self, path: str, read: Read) -> bool:
         """Return whether a file was written, or a folder's listing has changed, since `read`."""
         if self.stamp(path) == read.stamp:
             return False
@@ -306,7 +279,7 @@ class _Opened:
         absolute = Path(self.folder, path)
         return not (lookup.is_dir(absolute) and files.version(str(absolute)) == read.version)
 
-    def existing(self) -> dict[str, _Read]:
+    def existing(self) -> dict[str, Read]:
         """Return the files that were read, without temporary files that were deleted since."""
         return {
             path: read
@@ -316,7 +289,7 @@ class _Opened:
 
     def make_absolute(self) -> None:
         self.read = {str(Path(self.folder, path)): read for path, read in self.read.copy().items()}
-        self.written = {str(Path(self.folder, path)): None for path in self.written.copy()}
+        self.written = {path: path for path in self.written.copy().values()}
 
 
 def _by_file(definition: str, read: Container[str]) -> str:

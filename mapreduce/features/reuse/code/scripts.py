@@ -15,16 +15,16 @@ from pathlib import Path
 from dynamo.system import lookup
 from mapreduce.data.held_files import open_safely, read_safely
 from mapreduce.engine.usercode.executables.streaming import Executable
-from mapreduce.engine.usercode.shipping.imports import named_by
-from mapreduce.engine.usercode.shipping.modules import package_files, with_sibling_modules
-from mapreduce.engine.usercode.shipping.source_check import parsed
-from mapreduce.features.reuse.code import statements
-from mapreduce.features.reuse.code.files import (
+from mapreduce.engine.usercode.file_use.files import (
     file_digest,
     is_data,
     is_visible_file,
     is_visible_folder,
 )
+from mapreduce.engine.usercode.shipping.imports import named_by
+from mapreduce.engine.usercode.shipping.modules import package_files, with_sibling_modules
+from mapreduce.engine.usercode.shipping.source_check import parsed
+from mapreduce.features.reuse.code import statements
 
 _SCRIPT_BYTES = 1 << 20
 """The maximum size of a file that is searched as a script."""

@@ -12,8 +12,8 @@ from mapreduce.api.items import seek_block
 from mapreduce.data.inputs import numbers
 from mapreduce.engine.plan.specs import ITEMS_FILE, OUR_FILES, SideFile
 from mapreduce.engine.usercode.executables.streaming import Executable
+from mapreduce.engine.usercode.file_use.files import file_digest
 from mapreduce.features.reuse.code import scripts
-from mapreduce.features.reuse.code.files import file_digest
 
 
 class SentFiles:

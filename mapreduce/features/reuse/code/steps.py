@@ -231,7 +231,7 @@ class _Job:
             followed = [self._spec.code.filename, *paths, *reach.code_files, *scripts.paths]
             ingredients = {
                 **_joined(reach.ingredients, common.ingredients),
-                **self._files.ingredients(scripts.text, opens_files="file" in reach.words),
+                **self._files.ingredients(scripts.text, opens_files="file" in reach.names),
                 **scripts.ingredients,
                 **sent.module_data(),
                 **self._versions(frozenset(used)),
@@ -253,7 +253,7 @@ class _Job:
             ingredients["the job's name"] = self._spec.name
         if "argv" in reach.names_in_functions:  # Some reads of a list can't be observed.
             ingredients["`sys.argv`"] = ascii(sys.argv[1:])
-        sees_task = bool(_TASK & reach.words or _TASK_PROPERTY.search(properties))
+        sees_task = bool(_TASK & reach.names or _TASK_PROPERTY.search(properties))
         # `take` marks the last task's output, so the task number matters there too.
         sees_task |= self._spec.steps[stage.step].max_splits > 0
         users = (file for file in self._spec.files if not file.name.startswith(OUR_FILES))
@@ -264,7 +264,7 @@ class _Job:
             files=(*dict.fromkeys(paths), *local, *scripts.paths),
             named=mentioned.versions,
             mentions=mentioned.by_string,
-            may_read=tuple(sorted({"job", "run"} & reach.words)),
+            may_read=tuple(sorted({"job", "run"} & reach.names)),
             definitions=tuple(sorted(reach.definitions | common.definitions)),
         )
 

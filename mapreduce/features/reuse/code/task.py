@@ -10,12 +10,13 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.usercode.file_use import files
 from mapreduce.engine.usercode.isolation.working_folder import current_folder
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.features.environments.masking import MASK, masked_ours
 from mapreduce.features.outcomes import CodePrint, FullResult, Reads, StepPrints
-from mapreduce.features.reuse.code import changes, files, loaded_libraries, steps
+from mapreduce.features.reuse.code import changes, loaded_libraries, steps
 from mapreduce.features.reuse.code.messages import SIDE_FILE, VARIABLE, LookTask, checksum
 
 

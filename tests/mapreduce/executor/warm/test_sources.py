@@ -11,8 +11,8 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from mapreduce.executor.warm import sources
-from mapreduce.executor.warm.sources import Sources
+from mapreduce.engine.usercode.file_use import sources
+from mapreduce.engine.usercode.file_use.sources import Sources
 from tests.mapreduce.executor.warm.notebook import Notebook
 
 HIDDEN_PATH = "bytes([113, 122]).decode()"

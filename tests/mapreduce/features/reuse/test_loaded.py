@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from mapreduce import Dataset
+from mapreduce.engine.usercode.file_use import files
 from mapreduce.features.reuse import fingerprints
-from mapreduce.features.reuse.code import files
 from tests.mapreduce.features.reuse.code.taking import write
 from tests.mapreduce.features.reuse.here import LocalPlace
 from tests.mapreduce.features.reuse.inline_jobs import DESPITE, UNNAMED_LIBRARY, run

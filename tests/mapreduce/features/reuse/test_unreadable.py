@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from mapreduce.features.reuse.code import dependencies, files, loaded_libraries
+from mapreduce.engine.usercode.file_use import files
+from mapreduce.features.reuse.code import dependencies, loaded_libraries
 from tests.mapreduce.features.reuse.code.taking import write
 from tests.mapreduce.features.reuse.inline_jobs import UNNAMED_LIBRARY, run
 

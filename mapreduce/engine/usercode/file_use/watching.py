@@ -12,8 +12,8 @@ from types import FrameType
 from typing import Any, Protocol
 
 from mapreduce.engine.usercode import frames
+from mapreduce.engine.usercode.file_use import files
 from mapreduce.engine.usercode.shipping.ownership import installed_folders, is_own_file
-from mapreduce.features.reuse.code import files
 
 _FIND_CLASS = "pickle.find_class"
 _EVENTS = frozenset({"open", "os.listdir", "os.scandir", "exec", "os.fork", _FIND_CLASS})

@@ -5,30 +5,28 @@ import glob
 import itertools
 import os
 from collections.abc import Iterator
-from dataclasses import dataclass, field
 from pathlib import Path
 from types import FrameType
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
 from mapreduce.engine.usercode import frames
-from mapreduce.executor.warm import path_calls
-from mapreduce.executor.warm.path_calls import Use
-from mapreduce.features.reuse.code import files, watching
+from mapreduce.engine.usercode.file_use import files, path_calls, watching
+from mapreduce.engine.usercode.file_use.path_calls import Use
+from mapreduce.engine.usercode.file_use.recorder import FileRecorder
 
 MAX_PATHS = 20_000
 """The maximum number of tracked paths. A result that depends on more is not kept."""
 
 
-@dataclass(eq=False)
-class Sources:
-    read: dict[str, str] = field(default_factory=dict)
-    """The version of each file that Python code has read, by the path as the code spelled it."""
-    written: set[str] = field(default_factory=set)
-    """The absolute paths of the files that were written."""
-    used: dict[tuple[str, Use], object] = field(default_factory=dict)
-    """The state of each path that `path_calls` reported, by absolute path and kind of use."""
-    has_too_many: bool = False
+class Sources(FileRecorder):
+    """Also records the paths that code tests or builds, which a library may open in C."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.used: dict[tuple[str, Use], object] = {}
+        """The state of each path that `path_calls` reported, by absolute path and kind of use."""
+        self.has_too_many = False
 
     @contextlib.contextmanager
     def noted(self) -> Iterator[None]:
@@ -40,18 +38,6 @@ class Sources:
                 yield
         finally:
             _noting.remove(self)
-
-    def hear(self, path: str, flags: int | None, frame: FrameType) -> None:
-        if path in self.read or not files.is_data(whole := files.absolute(path)):
-            return
-        if watching.is_written(path, flags):
-            self.written.add(whole)
-            return
-        try:
-            if flags is None or not files.is_visible_folder(path):
-                self.read[path] = files.version(path)
-        except OSError:
-            self.read[path] = files.unknown_version()
 
     def _hear_of_path(self, caller: FrameType, path: str, use: Use) -> None:
         if frames.is_for_user(caller):
@@ -71,10 +57,11 @@ class Sources:
 
         Paths that were only built in order to write to them, such as a log's, are ignored.
         """
-        if self.has_too_many:
+        if self.has_too_many or self.error:
             return False
-        return all(files.version(path) == version for path, version in self.read.items()) and all(
-            (use != "tested" and path in self.written) or _state(path, use) == state
+        written = set(self.written.values())
+        return all(files.version(path) == read.version for path, read in self.read.items()) and all(
+            (use != "tested" and path in written) or _state(path, use) == state
             for (path, use), state in self.used.items()
         )
 
@@ -82,9 +69,12 @@ class Sources:
         self.read |= other.read
         self.written |= other.written
         self.used |= other.used
+        self.has_too_many |= other.has_too_many
+        self.error = self.error or other.error
 
     def copy(self) -> "Sources":
-        return Sources(self.read.copy(), self.written.copy(), self.used.copy(), self.has_too_many)
+        (copy := Sources()).update(self)
+        return copy
 
 
 _noting: list[Sources] = []
