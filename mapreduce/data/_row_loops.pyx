@@ -5,6 +5,7 @@ from cpython.object cimport PyTypeObject
 from cpython.ref cimport Py_DECREF, Py_INCREF
 from cpython.tuple cimport PyTuple_New, PyTuple_SET_ITEM
 from libc.stdint cimport uint8_t
+from libc.string cimport strcmp, strdup
 
 from itertools import islice
 
@@ -13,6 +14,8 @@ from mapreduce.values.snapshots import IMMUTABLE, snapshot
 cdef extern from *:
     const unsigned long SOURCE_CHECKSUM  # setup.py defines it
     void Py_SET_TYPE(object instance, PyTypeObject* new)
+    int PySys_AddAuditHook(void* hook, void* data) except -1
+    void* PyInterpreterState_Get()
 
 source_checksum = SOURCE_CHECKSUM
 
@@ -125,3 +128,32 @@ def class_changer(type old not None, type new not None):
         return self
 
     return change_class
+
+
+cdef enum:
+    MAX_EVENTS = 64
+cdef char* audited_events[MAX_EVENTS]  # Not a list, because events outlast the interpreter.
+cdef int audited_count = 0
+cdef object audit_hook = None
+
+
+cdef int filter_events(const char* event, void* arguments, void* interpreter) except -1:
+    cdef int at
+    for at in range(audited_count):
+        if strcmp(event, audited_events[at]) == 0 and PyInterpreterState_Get() == interpreter:
+            audit_hook(event.decode("ascii"), <object>arguments)
+            break
+    return 0
+
+
+def audit(hook, str event not None):
+    global audit_hook, audited_count
+    cdef bytes name = event.encode("ascii")
+    cdef char* copy = strdup(name) if audited_count < MAX_EVENTS else NULL
+    if copy == NULL:
+        raise MemoryError
+    audited_events[audited_count] = copy
+    audited_count += 1
+    if audit_hook is None:
+        audit_hook = hook
+        PySys_AddAuditHook(<void*>filter_events, PyInterpreterState_Get())

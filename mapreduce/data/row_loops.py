@@ -1,6 +1,8 @@
 """Code that runs for every row, value or key. _row_loops.pyx replaces it, if it is compiled."""
 
+import functools
 import itertools
+import sys
 from collections.abc import Callable, Iterable, Iterator
 from operator import contains, itemgetter
 from typing import Any
@@ -93,9 +95,20 @@ def class_changer(old: type, new: type) -> Callable[[Any], Any]:
     return change_class
 
 
+def audit(hook: Callable[[str, Any], None], event: str) -> None:
+    """Call `hook` for this audit event, and perhaps for others. A process can have one such hook.
+
+    Each `id()` is an audit event, so a hook that filters events in Python slows down every row.
+    """
+    _add_audit_hook(hook)
+
+
+_add_audit_hook = functools.cache(sys.addaudithook)
+
 if _IS_COMPILED:
     from mapreduce.data import _row_loops
 
+    audit = _row_loops.audit
     classes_of = _row_loops.classes_of
     has_plain_values = _row_loops.has_plain_values
     alike_columns = _row_loops.alike_columns

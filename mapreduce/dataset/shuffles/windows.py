@@ -98,6 +98,8 @@ class Numbered(KeepsRows):
 
     keeps_items: bool
     on_tables = OnTables.PASSES
+    uses_task_number = True
+    """Tells reuse that a renumbered task must run again."""
 
     @property
     def depends_on_split(self) -> bool:

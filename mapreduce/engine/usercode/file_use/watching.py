@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterator
 from types import FrameType
 from typing import Any, Protocol
 
+from mapreduce.data import row_loops
 from mapreduce.engine.usercode import frames
 from mapreduce.engine.usercode.file_use import files
 from mapreduce.engine.usercode.shipping.ownership import installed_folders, is_own_file
@@ -79,7 +80,8 @@ def _add_hook() -> None:
     # Cache these folders before installing the hook, which needs them. On Python 3.14 the hook
     # can fire while `sysconfig` is still initialising, such as when a task imports `zoneinfo`.
     installed_folders()
-    sys.addaudithook(_hear)
+    for event in _EVENTS:
+        row_loops.audit(_hear, event)
 
 
 def listen(event: str, listener: Callable[..., None]) -> None:
@@ -88,6 +90,8 @@ def listen(event: str, listener: Callable[..., None]) -> None:
     Listeners share this module's hook, because a second hook would slow down all events.
     """
     _add_hook()
+    if event not in _listeners:
+        row_loops.audit(_hear, event)
     _listeners[event] = _listeners.get(event, set()) | {listener}
 
 

@@ -254,6 +254,7 @@ class _Job:
         if "argv" in reach.names_in_functions:  # Some reads of a list can't be observed.
             ingredients["`sys.argv`"] = ascii(sys.argv[1:])
         sees_task = bool(_TASK & reach.names or _TASK_PROPERTY.search(properties))
+        sees_task |= any(hasattr(type(part), "uses_task_number") for part in reach.objects)
         # `take` marks the last task's output, so the task number matters there too.
         sees_task |= self._spec.steps[stage.step].max_splits > 0
         users = (file for file in self._spec.files if not file.name.startswith(OUR_FILES))
