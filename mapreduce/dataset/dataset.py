@@ -961,6 +961,8 @@ class Dataset(Computable[T_co]):
         before = ExpectPairs("map_groups()")
         after = groups.MapGroups(function)
         order = sort if isinstance(sort, bool) else function_of(sort)
+        if not isinstance(reverse, bool):
+            raise JobError(f"for pairs, `reverse` is True or False, not {reverse!r}")
         if reverse:
             order = directions.Reversed(order if callable(order) else None)
         return self._shuffle(before, after, sort_values=order, reducers=reducers)

@@ -71,7 +71,7 @@ def evaluate(
         by_places: dict[Places, dict[int, list[_Field]]] = defaultdict(dict)
         for number, expression in enumerate(chosen):
             each = [field.kinds for field in fields[number]]
-            if expression.scope != "row":
+            if expression.clauses:
                 each = [_of_groups(kinds, groups) for kinds in each]
             alike = _places(each, len(rows))
             if warn and len(alike) > MANY_QUERIES:
@@ -155,7 +155,7 @@ class _Batch:
     def fields_of(self, expression: Expression, *, borrows: bool) -> list["_Field"]:
         """Return the fields that an expression uses. With `borrows`, nulls have stand-ins."""
         names = self._index.of(expression.fields)
-        borrows &= expression.scope == "row" and len(set(map(lower, names))) == len(names)
+        borrows &= not expression.clauses and len(set(map(lower, names))) == len(names)
         paths = expression.fields
         rules: dict[str, dict[Path, str]] = defaultdict(dict)
         for path, rule in expression.null_rules:

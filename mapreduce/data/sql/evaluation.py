@@ -10,6 +10,7 @@ each of its expressions is evaluated alone, which tries other types or names the
 import contextlib
 import functools
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 import pyarrow
@@ -27,7 +28,7 @@ from mapreduce.data.formats.arrow.column_casts import UNFIT, as_lists, cast, map
 from mapreduce.data.formats.arrow.column_types import family, schema_of, type_name
 from mapreduce.data.formats.arrow.columns import is_exact, values
 from mapreduce.data.sql.database import BinderError, Error, cause, table_of
-from mapreduce.data.sql.expression import GROUP, POSITION, Expression, Scope
+from mapreduce.data.sql.expression import GROUP, POSITION, Expression
 from mapreduce.data.sql.input_types import FieldType, empty_columns
 from mapreduce.data.sql.paths import ITEM, NameIndex, Path, Paths, branches, dotted, lower, spelling
 from mapreduce.data.sql.results import Selected, columns_of
@@ -41,7 +42,6 @@ Request = tuple[Expression, Mapping[str, Column]]
 
 _ERRORS = Error, OSError, *UNFIT  # Arrow's streams raise OSError
 _OFFSETS = "::timestamp and ::date are only for times without an offset from UTC"
-_CLAUSES = {"window": f'order by "{POSITION}"', "group": f'group by "{GROUP}" order by "{GROUP}"'}
 _OTHER_GUESSES = {
     placeholders.ANY_DATETIME: "timestamp[us,tz=UTC]",
     placeholders.ANY_DECIMAL: "decimal128(38,6)",
@@ -123,19 +123,33 @@ def evaluate(
 ) -> Column:
     """Evaluate an expression for `size` rows, or raise `JobError`. Absent fields are null.
 
-    If the expression fails, other types are tried for the `doubtful` columns without values. In a
-    group, None fits every type, so all its columns are doubtful.
+    If the expression fails, other types are tried for the `doubtful` columns without values.
     """
-    if expression.scope != "row":
-        absent = expression.fields.keys() - set(map(lower, columns))
-        columns = doubtful = dict.fromkeys(sorted(absent), pyarrow.nulls(size)) | dict(columns)
     try:
         return _evaluate(expression, columns, size)
     except JobError:
+        if expression.scope != "row" and (result := _in_any_type(expression, columns, size)):
+            return result
         for retyped in doubtful_types.with_other_types(columns, doubtful):
             with contextlib.suppress(JobError):
                 return _without_guess(expression, _evaluate(expression, retyped, size))
         raise
+
+
+def _in_any_type(expression: Expression, columns: Mapping[str, Column], size: int) -> Column | None:
+    """Evaluate a group that has no values in some fields, if their types make no difference."""
+    absent = expression.fields.keys() - set(map(lower, columns))
+    columns = dict.fromkeys(sorted(absent), pyarrow.nulls(size)) | dict(columns)
+    untyped = [name for name, column in columns.items() if types.is_null(column.type)]
+    expression = replace(expression, query=expression.query_for_nulls or expression.query)
+    results = {}
+    for retyped in doubtful_types.with_other_types(columns, untyped):
+        with contextlib.suppress(JobError):
+            result = _without_guess(expression, _evaluate(expression, retyped, size))
+            if all(types.is_null(retyped[name].type) for name in untyped):
+                return result
+            results[repr(values(result))] = result
+    return results.popitem()[1] if len(results) == 1 else None
 
 
 def _evaluate(expression: Expression, columns: Mapping[str, Column], size: int) -> Column:
@@ -241,13 +255,13 @@ def _null_types(expression: Expression) -> Mapping[Path, str]:
 class _SharedQuery:
     """Expressions that agree on the columns of their fields, and so can be computed together."""
 
-    def __init__(self, scope: Scope) -> None:
-        self._scope = scope
+    def __init__(self, clauses: str) -> None:
+        self._clauses = clauses
         self._members: dict[int, _Inputs] = {}
         self._columns: dict[str, Column] = {}
 
     def accepts(self, inputs: _Inputs) -> bool:
-        return inputs.expression.scope == self._scope and all(
+        return inputs.expression.clauses == self._clauses and all(
             self._columns[name] is column or self._columns[name].equals(column)
             for name, column in inputs.with_typed_nulls.items()
             if name in self._columns
@@ -262,7 +276,7 @@ class _SharedQuery:
         members = self._members.values()
         parameters = dict(item for inputs in members for item in inputs.expression.values.items())
         try:
-            with _source(self._scope, self._columns, size) as table:
+            with _source(self._clauses, self._columns, size) as table:
                 columns = columns_of([inputs.selected for inputs in members], table, parameters)
             return dict(zip(self._members, map(_Inputs.checked, members, columns)))
         except (JobError, *_ERRORS):
@@ -285,7 +299,7 @@ def _shared_results(requests: Sequence[Request], size: int) -> list[Column | Non
                 inputs = _inputs_of(expression, columns, size)
                 query = next((query for query in queries if query.accepts(inputs)), None)
                 if query is None:
-                    queries.append(query := _SharedQuery(expression.scope))
+                    queries.append(query := _SharedQuery(expression.clauses))
                 query.add(place, inputs)
         for query in queries:
             results |= query.results(size)
@@ -300,7 +314,7 @@ def _without_guess(expression: Expression, result: Column) -> Column:
 
 def _compute(inputs: _Inputs, columns: Mapping[str, Column], size: int) -> Column:
     def query(named: Mapping[str, Column]) -> Column:
-        with _source(inputs.expression.scope, named, size) as table:
+        with _source(inputs.expression.clauses, named, size) as table:
             return columns_of([inputs.selected], table, inputs.expression.values)[0]
 
     try:
@@ -312,11 +326,11 @@ def _compute(inputs: _Inputs, columns: Mapping[str, Column], size: int) -> Colum
 
 
 @contextlib.contextmanager
-def _source(scope: Scope, columns: Mapping[str, Column], size: int) -> Iterator[str]:
+def _source(clauses: str, columns: Mapping[str, Column], size: int) -> Iterator[str]:
     """Yield the part of a query on these columns that follows FROM."""
-    more = {} if scope == "row" else {POSITION: numbered(0, size)}
+    more = {POSITION: numbered(0, size)} if clauses else {}
     with table_of({**columns, **more}, size) as table:
-        yield f"{table} {_CLAUSES.get(scope, '')}"
+        yield f"{table} {clauses}"
 
 
 def _is_zoned_ns(kind: Any) -> bool:

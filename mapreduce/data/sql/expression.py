@@ -9,8 +9,11 @@ from mapreduce.data.sql.paths import Path, Paths, branches
 SHOWN_CHARACTERS = 200
 Operand = Path | int | str
 """A field's path, the decimal places of a number, a string constant, or "" for anything else."""
-Scope = Literal["row", "window", "group"]
-"""What a result is computed from: one row, a row's windows, or a group, which has one result."""
+Scope = Literal["row", "key", "window", "group"]
+"""What a result is computed from: one row, a row's windows, or a group, which has one result.
+
+A "key" is part of a PARTITION BY. It needs only one row, but treats None as its window does.
+"""
 
 POSITION = "the position of a row"
 """The name of a column that numbers the rows of a batch. It decides ties."""
@@ -53,6 +56,20 @@ class Expression:
     """The SQL that DuckDB runs, if it is not `text`."""
     partitions: tuple[tuple[str, ...], ...] = ()
     """For each window, the SQL of the expressions in its PARTITION BY."""
+    query_for_nulls: str = ""
+    """A variant of `query` in which the default of `lag` or `lead` types a field without values."""
+    grouped: tuple[str, ...] = ()
+    """The fields whose equal values PARTITION BY or DISTINCT bring together."""
+    key_fields: tuple[str, ...] = ()
+    """The fields of an aggregate's key, which it may use outside of aggregate functions."""
+
+    @property
+    def clauses(self) -> str:
+        """The end of the expression's query, which also puts the results in order."""
+        if self.scope != "group":
+            return f'order by "{POSITION}"' if self.scope == "window" else ""
+        names = (name.replace('"', '""') for name in self.key_fields if name in self.fields)
+        return f'group by "{GROUP}"' + "".join(f', "{n}"' for n in names) + f' order by "{GROUP}"'
 
     @property
     def fields(self) -> Mapping[str, Paths]:

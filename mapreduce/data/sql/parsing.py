@@ -80,7 +80,8 @@ def parse(text: str, values: Mapping[str, Any], scope: Scope = "row") -> Express
         _check_clock_words(paths, text)
         partitions = tuple(map(windows.keys_of, windows.windows_in(tree)))
         scope = "window" if partitions else scope
-        decided = "" if scope == "row" else windows.with_ties_decided(_tree(text))
+        decided = windows.with_ties_decided(_tree(text)) if scope in ("window", "group") else ""
+        for_nulls = windows.with_typed_defaults(_tree(decided)) if partitions else ""
     except (ValueError, RecursionError, Error) as error:
         raise JobError(f"can't use the SQL {shown(text)}: {cause(error)}") from None
     operands = (_operands(node) for node in all_nodes if node["type"].startswith("COMPARE_"))
@@ -90,6 +91,7 @@ def parse(text: str, values: Mapping[str, Any], scope: Scope = "row") -> Express
     ordering = (node for node in all_nodes if _ORDERS.fullmatch(_name(node)))
     ordered = [_bare_field(operand) for node in ordering for operand in _operands(node)]
     ordered += (_bare_field(part) for node in all_nodes for part in windows.ordered_operands(node))
+    grouped = (_bare_field(part) for node in all_nodes for part in windows.grouped_operands(node))
     subtractions = (_operands(node) for node in all_nodes if _name(node) == "-")
     sizing = (inner for node in all_nodes if _name(node) in _SEE_WIDTHS for inner in nodes(node))
     keeping_width = [n for n in sizing if not (_cast_target(n) or _name(n) in _CONCATENATIONS)]
@@ -112,6 +114,8 @@ def parse(text: str, values: Mapping[str, Any], scope: Scope = "row") -> Express
         scope=scope,
         query=decided,
         partitions=partitions,
+        query_for_nulls=for_nulls,
+        grouped=tuple(dict.fromkeys(filter(None, grouped))),
     )
 
 

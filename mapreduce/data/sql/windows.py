@@ -15,7 +15,15 @@ _BY_ORDER = re.compile(
     "|group_concat"
 )
 """The functions whose result depends on the order of their rows."""
-_BY_SIZE = re.compile("min|max|sum|avg|mean|median|quantile.*")
+_ORDERS_OR_ADDS = re.compile("min|max|sum|avg|mean|median|quantile.*")
+_FIRST_NOT_NULL = {
+    "type": "WINDOW_FIRST_VALUE",
+    "function_name": "first_value",
+    "qualified_name": {"path": ["first_value"]},
+    "ignore_nulls": True,
+    "has_ignore_nulls": True,
+}
+"""What turns `any_value` into an equal function, which is not quadratic with an ORDER BY."""
 _WITHOUT_FRAME = ("row_number", "ntile", "lag", "lead")
 _OF_PEERS = ("rank", "dense_rank", "rank_dense", "percent_rank", "cume_dist", "fill")
 
@@ -38,9 +46,24 @@ def ordered_operands(node: Node) -> list[Node]:
     name, arguments = node.get("function_name", "").lower(), node.get("arguments", [])
     if re.fullmatch(_BY_EXTREME, name):
         orders += tuple(arguments[1:2])
-    elif _BY_SIZE.fullmatch(name):
+    elif _ORDERS_OR_ADDS.fullmatch(name):
         orders += tuple(arguments[:1])
     return [order["expression"] for order in orders]
+
+
+def grouped_operands(node: Node) -> list[Node]:
+    """Return the expressions whose equal values a window function or an aggregate merges."""
+    distinct = node.get("arguments", ()) if node.get("distinct") else ()
+    return [*node.get("partitions", ()), *(argument["expression"] for argument in distinct)]
+
+
+def with_typed_defaults(tree: Node) -> str:
+    """Return the SQL of a tree, in which `lag` and `lead` also take the type of their default."""
+    for window in windows_in(tree):
+        if window["function_name"].lower() in ("lag", "lead") and window["arguments"][2:]:
+            value, _, default = (text_of(part["expression"]) for part in window["arguments"][:3])
+            window["arguments"][0]["expression"] = _parsed(f"if(true, {value}, {default})")
+    return text_of(tree)
 
 
 def with_ties_decided(tree: Node) -> str:
@@ -62,10 +85,15 @@ def with_ties_decided(tree: Node) -> str:
 
 
 def _decide_in_argument(argument: Node, sign: str) -> None:
-    """Pair the size that `arg_max` compares with the position. An ORDER BY would be quadratic."""
-    size = text_of(argument["expression"])
-    pair = f'case when ({size}) is not null then row({size}, {sign}"{POSITION}") end'
-    [argument["expression"]] = statements(f"select {pair}")[0]["select_list"]
+    """Let `arg_max` compare pairs of a value and a position. An ORDER BY would be quadratic."""
+    value = text_of(argument["expression"])
+    pair = f'case when ({value}) is not null then row({value}, {sign}"{POSITION}") end'
+    argument["expression"] = _parsed(pair)
+
+
+def _parsed(text: str) -> Node:
+    expression: Node = statements(f"select {text}")[0]["select_list"][0]
+    return expression
 
 
 def _decide_in_window(window: Node, name: str) -> None:
@@ -80,7 +108,10 @@ def _decide_in_window(window: Node, name: str) -> None:
             return
     elif not _BY_ORDER.fullmatch(name):
         return
-    window["arg_orders"] = _completed(window, orders)  # The frame keeps its peers.
+    if name == "any_value" and not (window["distinct"] or "filter_expr" in window):
+        window |= _FIRST_NOT_NULL
+    # Order the function's arguments, because another ORDER BY would change a RANGE or GROUPS frame.
+    window["arg_orders"] = _completed(window, orders)
 
 
 def _own_orders(call: Node) -> list[Node]:

@@ -13,14 +13,14 @@ from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.formats.tabular import fields_of
 from mapreduce.data.sql.paths import ITEM, MAX_NAMES, Path, lower
 from mapreduce.dataset.base.operations import Items, Operation
-from mapreduce.dataset.shuffles.sql_groups import OverGroups
+from mapreduce.dataset.shuffles.sql_groups import FieldsBeforeShuffle, OverGroups
 from mapreduce.dataset.verbs.chance import Sample, SplitPart
 from mapreduce.dataset.verbs.conditions import Where
 from mapreduce.dataset.verbs.functions import Filter
 from mapreduce.dataset.verbs.sql_names import named_paths
 from mapreduce.dataset.verbs.sql_verbs import SqlFilter, UsesSql, WithColumns
 
-_FILTERS = Filter, SqlFilter, Where, Sample, SplitPart
+_FILTERS = Filter, SqlFilter, Where, Sample, SplitPart, FieldsBeforeShuffle
 
 
 class Unfiltered:

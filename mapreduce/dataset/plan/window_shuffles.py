@@ -43,7 +43,7 @@ def node_for(parent: Node, call: SqlFilter | WithColumns) -> Node:
     def field_for(window: Expression) -> str | None:
         if (key := next(key for key in keys if _serves(key, *window.partitions))) == last:
             return None
-        stored[key][name := f"window {sum(map(len, stored.values())) + 1} of the call"] = window
+        stored[key][name := f"result of window {sum(map(len, stored.values())) + 1}"] = window
         return name
 
     expressions = tuple(
@@ -58,7 +58,7 @@ def node_for(parent: Node, call: SqlFilter | WithColumns) -> Node:
     for key, stage in zip(keys, (*stages, final), strict=True):
         is_numbering = bool(earlier) and node is parent
         numbering = Numbered(isinstance(call, SqlFilter)) if is_numbering else None
-        stage = replace(stage, is_numbered=node is not parent, remedy=_REMEDY)
+        stage = replace(stage, is_numbered=node is not parent, remedy=_REMEDY, created=call.created)
         node = _shuffle(node, key, values, numbering, stage)
     temporary = (name for fields in stored.values() for name in fields)
     return Apply((node,), (Unnumbered((NUMBER, *temporary)),)) if earlier else node
@@ -67,7 +67,9 @@ def node_for(parent: Node, call: SqlFilter | WithColumns) -> Node:
 def _shuffle(
     parent: Node, key: Key, values: Mapping[str, Any], numbering: Numbered | None, stage: Windowed
 ) -> Shuffle:
-    before = WindowKeys(tuple(sql.parsing.parse(text, values) for text in key))
+    before = WindowKeys(
+        tuple(sql.parsing.parse(text, values, "key") for text in key), created=stage.created
+    )
     return Shuffle((parent,), before, stage, {"reducers": "auto" if key else 1}, first=numbering)
 
 

@@ -27,6 +27,7 @@ from mapreduce.columns.sightings import Sighting
 from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemLayout, ItemTable, Made, NeedsRows, Same
+from mapreduce.data.sql.paths import NameIndex, lower
 from mapreduce.dataset.base.operations import Items, KeepsRows, OnTables, TypesAround
 from mapreduce.values.canonical import canonical, has_nan
 
@@ -244,6 +245,8 @@ class KeyColumns:
 
 def _key_types(types: ColumnTypes, name: str) -> Iterator[str]:
     """Yield the types that the inputs give to a key field. Hints also pass through functions."""
+    if name not in types.columns:  # SQL may spell it in another case.
+        name = next(iter(NameIndex(types.columns).of([lower(name)])), name)
     yield from types.certain_types(name)
     hinted = (hint.schema.get(name, "") for hint in types.hints)
     yield from (kind for kind in hinted if kind.startswith(("timestamp", "duration")))

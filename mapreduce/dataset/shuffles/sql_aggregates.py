@@ -10,13 +10,14 @@ from mapreduce.data import columnar, sql
 from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.data.sql.expression import GROUP
+from mapreduce.data.sql.paths import lower
 from mapreduce.dataset.base.fields import Field, function_of
 from mapreduce.dataset.base.operations import Items, OnTables, Operation, label_of
 from mapreduce.dataset.shuffles import aggregation
 from mapreduce.dataset.shuffles.aggregation import Asked, FinalRows, Key, PartialRows
 from mapreduce.dataset.shuffles.sql_groups import Group, OverGroups, flattened
 from mapreduce.dataset.verbs.keying import KeyBy, OneKey
-from mapreduce.dataset.verbs.sql_verbs import Evaluator, WithColumns
+from mapreduce.dataset.verbs.sql_verbs import Evaluator, WithColumns, created_by
 
 _REMEDY = 'compute the values with with_columns, and use statistics such as ("price", "sum")'
 
@@ -27,12 +28,17 @@ def operations_for(key: Key, results: Mapping[str, Asked]) -> tuple[Operation, O
     partial, final = aggregation.operations_for(key, results, in_sql=texts)
     if not texts:
         return partial, final
-    expressions = tuple(sql.parsing.parse(text, {}, "group") for text in texts.values())
+    key_fields = tuple(map(lower, partial.key_fields))
+    parsed = {
+        name: replace(sql.parsing.parse(text, {}, "group"), key_fields=key_fields)
+        for name, text in texts.items()
+    }
     keys = partial.keys
     keying = KeyBy(
         "aggregate", function_of(final.key_names) if keys[1:] else next(iter(keys), None)
     )
-    after = SqlAggregates(expressions, tuple(texts), partial, final, tuple(results), remedy=_REMEDY)
+    after = SqlAggregates(tuple(parsed.values()), tuple(parsed), partial, final, tuple(results))
+    after = replace(after, remedy=_REMEDY, created=created_by(parsed))
     return keying if keys else OneKey(), after
 
 

@@ -58,7 +58,7 @@ def _sorted_groups(keys: KeyRange) -> Iterator[ItemTable]:
 def _cut(pairs: ItemTable) -> tuple[list[ItemTable], ItemTable]:
     """Cut whole groups into batches. Return them, and the groups that may begin another batch."""
     stops = columnar.groups.runs(pairs.keys).sizes.cumsum()
-    batches = []
+    batches: list[ItemTable] = []
     start = 0
     while True:
         size = BATCH_ROWS
@@ -131,6 +131,19 @@ class OverGroups(UsesSql):
                 f"the group {shown(key)} is too large for {self.label}: {self.remedy}, or raise "
                 "memory_bytes"
             ) from None
+
+
+class FieldsBeforeShuffle(UsesSql, KeepsRows):
+    """Reports, for an `OverGroups`, the fields of the rows that the map task's filters drop."""
+
+    on_tables = OnTables.PASSES
+
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        def finish() -> Items:
+            self.name_check(context).finish(())
+            yield from ()
+
+        return items if isinstance(items, TableStream) else itertools.chain(items, finish())
 
 
 def flattened(groups: Sequence[Group]) -> tuple[list[Any], list[int]]:

@@ -50,14 +50,16 @@ class WindowKeys(UsesSql, KeepsRows):
 
 def _hashable(value: Any) -> Any:
     """Return a key that is equal for values that SQL groups together."""
-    if isinstance(value, dict | list | tuple):
-        return tuple(map(_hashable, value.values() if isinstance(value, dict) else value))
+    if isinstance(value, dict):
+        value = [value[name] for name in sorted(value)]
+    if isinstance(value, list | tuple):
+        return tuple(map(_hashable, value))
     return value if value == value else "NaN"
 
 
 @dataclass(frozen=True)
 class Windowed(OverGroups):
-    """Evaluates window functions, and passes the rows on like its other base class."""
+    """Evaluates window functions. Subclasses filter the rows by the results, or add fields."""
 
     is_numbered: bool = field(default=False, kw_only=True)
     """True if an earlier shuffle of the same call has mixed up the rows."""

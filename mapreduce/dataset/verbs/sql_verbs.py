@@ -50,8 +50,13 @@ class UsesSql(batches.MakesTimes):
     """True if the job must fail when no row has a field, even if the rows have no schema."""
     found_earlier: Set[Path] = field(default=frozenset(), kw_only=True)
     """The fields of rows that earlier filters may drop; set in a task by `filtered_fields`."""
+    created: tuple[str, ...] = field(default=(), kw_only=True)
+    """The lower-case names of the fields that the user's call adds without reading them."""
     holds = True
-    on_tables = OnTables.GAINS
+
+    @property
+    def on_tables(self) -> OnTables:
+        return OnTables.GAINS
 
     @property
     def texts(self) -> tuple[str, ...]:
@@ -65,10 +70,16 @@ class UsesSql(batches.MakesTimes):
     def looks_at(self) -> Wanted:
         return Wanted((), any_case=tuple(name for expr in self.expressions for name in expr.fields))
 
-    @property
-    def created(self) -> Collection[str]:
-        """The lower-case names of the fields that the operation adds without reading them."""
-        return ()
+    def name_check(self, context: Context) -> NameCheck:
+        subject = f"{self.texts} {self.occurrence}"
+        return NameCheck(
+            subject,
+            self.expressions,
+            self.found_earlier,
+            context,
+            is_strict=self.requires_fields,
+            created=self.created,
+        )
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         evaluator = Evaluator(self, types.before, context)
@@ -113,14 +124,7 @@ class Evaluator:
         self._expressions = operation.expressions
         self._types = types
         self._reported = NO_TYPES
-        self._names = NameCheck(
-            f"{operation.texts} {operation.occurrence}",
-            operation.expressions,
-            operation.found_earlier,
-            context,
-            is_strict=operation.requires_fields,
-            created=operation.created,
-        )
+        self._names = operation.name_check(context)
         self._null_types = NullTypeReport(self._names.subject, operation.expressions, context)
 
     def of_table(self, table: ItemTable, groups: Column | None = None) -> list[Column]:
@@ -194,11 +198,6 @@ class WithColumns(UsesSql):
     @property
     def label(self) -> str:
         return label_of("with_columns", *self.names)
-
-    @property
-    def created(self) -> Collection[str]:
-        named = zip(map(lower, self.names), self.expressions)
-        return {name for name, expression in named if name not in expression.fields}
 
     def wanted(self, following: Wanted) -> Wanted:
         return following.minus(self.names).union(self.looks_at)
@@ -276,7 +275,12 @@ def adding(columns: Mapping[str, str], values: Values | None) -> WithColumns:
             'with_columns takes an SQL string for each field, as in {"net": "price * 0.8"}, not '
             f"{shown(columns)}: pass constants in values, and functions to map"
         )
-    return WithColumns(tuple(_parse(text, values) for text in columns.values()), tuple(columns))
+    parsed = {name: _parse(text, values) for name, text in columns.items()}
+    return WithColumns(tuple(parsed.values()), tuple(parsed), created=created_by(parsed))
+
+
+def created_by(columns: Mapping[str, Expression]) -> tuple[str, ...]:
+    return tuple(lower(name) for name in columns if lower(name) not in columns[name].fields)
 
 
 def _parse(text: str, values: Values | None) -> Expression:

@@ -30,7 +30,8 @@ class FailureWatch:
 
     def refusal(self) -> str:
         """Return an error message if the job must fail, otherwise ""."""
-        while reports := self.reports.value:
+        reports: Reports = self.reports.value
+        while reports:
             task, counters, error = reports.popleft()
             if error:
                 return error

@@ -2,6 +2,7 @@
 
 import itertools
 import random
+import subprocess
 import sys
 from collections import defaultdict, namedtuple
 from datetime import date
@@ -124,3 +125,21 @@ def test_class_changer_refuses_a_class_with_another_layout(loops):
         loops.class_changer(old, larger)(old())
     with pytest.raises(TypeError, match="layout differs"):
         loops.class_changer(old, old)(larger())
+
+
+@pytest.mark.slow
+@pytest.mark.spawns
+def test_audit_passes_on_the_chosen_events_and_their_errors():
+    program = """if True:
+        import sys
+        from mapreduce.data import row_loops
+
+        def hook(event, arguments):
+            if event == "chosen":
+                raise SystemExit(arguments[0])
+
+        for event in "other", "chosen":
+            row_loops.audit(hook, event)
+        sys.audit("chosen", 7)
+    """
+    assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 7

@@ -31,7 +31,6 @@ from mapreduce.dataset.csv_types.unclear_fields import CheckedKey, RefuseUnclear
 from mapreduce.dataset.plan.nodes import Apply, Node, Placed, Shuffle, Source, in_order
 from mapreduce.dataset.shuffles.aggregation import PartialRows
 from mapreduce.dataset.shuffles.sql_aggregates import SqlAggregates
-from mapreduce.dataset.shuffles.windows import WindowKeys
 from mapreduce.dataset.verbs.chance import KeyedPart
 from mapreduce.dataset.verbs.groups import Aggregate, Fold
 from mapreduce.dataset.verbs.keying import ExpectPairs, KeyBy
@@ -212,8 +211,8 @@ def _grouped_by(operation: Operation, lineage: Lineage) -> Iterable[str]:
         case PartialRows(keys, results):
             counted = (result.of for result in results if result.fold == "count_distinct")
             return [name for key in (*keys, *counted) for name in names_in(key)]
-        case WindowKeys(expressions):
-            return lineage.names_like(expression.copied for expression in expressions)
+        case UsesSql(expressions):
+            return lineage.names_like(name for each in expressions for name in each.grouped)
         case DistinctKeys() if len(lineage.columns) == 1:
             return lineage.columns
         case MakesKeys():

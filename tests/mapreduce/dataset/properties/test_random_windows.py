@@ -29,14 +29,15 @@ GRAMMAR = {
     "range unbounded preceding exclude ties",
     "ANYHOW": "sum(price); count(*); min(name); count(distinct price); median(price); "
     "count(*) filter (price > 1)",
-    "FIRST": "first(name<>); last(name<>); arg_max(name, price<>); list(price<>); "
-    "string_agg(name, '-'<>); min_by(name, at_s<>); arg_max(id, price, 2<>)",
+    "FIRST": "any_value(name<>); first(name<>); last(name<>); arg_max(name, price<>); "
+    "list(price<>); string_agg(name, '-'<>); min_by(name, at_s<>); arg_max(id, price, 2<>)",
     "WINDOW": "row_number() over (PART order by ORDER[]); lag(name) over (PART order by ORDER[]); "
     "lead(price, 2, 0) over (PART order by ORDER[]); ntile(3) over (PART order by ORDER[]); "
     "rank() over (PART order by ORDER); cume_dist() over (PART order by ORDER); "
     "ANYHOW over (PART order by ORDER[] ROWS); ANYHOW over (PART order by ORDER PEERS); "
     "arg_max(name, price<>) over (PART order by ORDER PEERS); "
     "min_by(name, price<>) over (PART order by ORDER[] ROWS); "
+    "any_value(name<>) over (PART order by at_s range current row); "
     "last_value(name<>) over (PART order by at_s range current row); "
     "ANYHOW over (PART); FIRST over (PART); sum(price) over (PART order by at_s range 2 preceding)",
     "VALUE": "WINDOW; WINDOW; WINDOW; concat((WINDOW)::text, name, (WINDOW)::text)",

@@ -98,6 +98,49 @@ def test_a_groups_types_do_not_depend_on_its_neighbours():
         results("max(x) over (partition by k)", k="aa", x=[1, "one"])
 
 
+@pytest.mark.parametrize("default", [0, 0.5, False, date(9999, 12, 31)])
+def test_the_default_of_lag_keeps_its_type_in_a_group_without_values(default):
+    text = f"date '{default}'" if isinstance(default, date) else default
+    before = results(f"lag(x, 1, {text}) over (partition by k)", k="ab", x=[default, None])
+    assert repr(before) == repr([default, default])
+
+
+def test_none_and_reordered_dicts_fit_a_key():
+    days = [date(2024, 1, 1), None, date(2024, 5, 1)]
+    assert results("count(*) over (partition by year(day))", day=days) == [2, 1, 2]
+    assert results("count(*) over (partition by k)", k=[{"a": 1, "b": 2}, {"b": 2, "a": 1}]) == [
+        2,
+        2,
+    ]
+
+
+def test_an_optional_field_may_be_only_in_rows_that_a_filter_drops():
+    rows = Dataset.from_items([{"k": 1, "note": "a"}, {"k": 2}]).filter("k > 1")
+    expected = [{"k": 2, "last": None}]
+    assert rows_of(rows.with_columns({"last": "max(note) over (partition by k)"})) == expected
+    assert rows_of(rows.aggregate("k", last="max(note)")) == expected
+
+
+def test_an_aggregate_may_use_its_key():
+    groups = sales().aggregate("shop", label="Shop || count(*)", n="count(*)").sort("shop")
+    assert [row["label"] for row in rows_of(groups)] == ["a3", "b2"]
+
+
+def test_keys_that_would_be_merged_or_split_by_their_types_are_refused():
+    Path("codes.csv").write_text("k,v\na,3.1\na,3.10\n")
+    for name, user in ("a", 1), ("b", "1"):
+        pyarrow.parquet.write_table(pyarrow.table({"User": [user]}), f"{name}.parquet")
+    codes = Dataset.read("codes.csv")
+    users = Dataset.read("a.parquet").union(Dataset.read("b.parquet"))
+    for dataset in (
+        codes.filter("count(*) over (partition by k, v) < count(*) over (partition by k)"),
+        codes.aggregate("k", n="count(distinct v)"),
+        users.filter("count(*) over (partition by user) > 0"),
+    ):
+        with pytest.raises(DynamoError, match="types="):
+            rows_of(dataset)
+
+
 def test_results_have_their_types_in_a_parquet_file():
     prices = pyarrow.array([Decimal("1.10"), None], pyarrow.decimal128(9, 2))
     table = pyarrow.table(
@@ -151,13 +194,14 @@ def test_a_group_beyond_a_batch_is_evaluated_alone_or_named(reads_tables, monkey
         rows_of(rows.aggregate("k", all="list(repeat(k, 10000))"), memory_bytes=1 << 20)
 
 
-def test_reuse_decides_ties_anew_after_an_earlier_file_is_added():
+def test_reuse_decides_ties_anew_after_an_earlier_file_is_added(capsys):
     Path("in").mkdir()
     two_keys = "row_number() over (partition by a) * row_number() over (partition by b)"
     numbered = Dataset.read("in").with_columns({"n": two_keys}).select("id", "n").sort("id")
     for name, ids in ("2", [2]), ("3", [2, 3]), ("1", [1, 2, 3]):
         Path(f"in/{name}.jsonl").write_text(f'{{"id": {name}, "a": {-int(name)}, "b": 0}}\n')
         rows = numbered.collect(reuse=True, task_per_file=True)
+        assert "computed name" not in capsys.readouterr().err
         assert rows == [{"id": number, "n": n} for n, number in enumerate(ids, 1)]
 
 
@@ -166,6 +210,7 @@ def test_reuse_decides_ties_anew_after_an_earlier_file_is_added():
     [
         (lambda ds: ds.with_columns({"d": "day + 1", "e": "abs(d)"}), "a second with_columns$"),
         (lambda ds: ds.with_columns({"d": "day::text::date", "e": "dayname(d)"}), "a second"),
+        (lambda ds: ds.with_columns({"d": "1", "e": "rank() over (partition by d)"}), "a second"),
         (lambda ds: ds.with_columns({"x": f"lag(prize) {BY_SHOP}"}), "did you mean 'price'"),
         (lambda ds: ds.filter("rank() over (partition by shp) = 1"), "did you mean 'shop'"),
         (lambda ds: ds.filter("rank() over (partition by shop collate nocase) = 1"), "lower"),
