@@ -6,7 +6,7 @@ Inference turns a sample into a declaration of each field, which tasks apply lik
     csv_sample       reads the sample; `sampled` holds one field's values
     readings         chooses one of the `strict_types` and `notations` for a field
     field_choices    turns that choice into the `source_types` that a job stores
-    conversion       the one converter, which `declared_types` and `inferred_types` use
+    conversion       the one converter; `declared_types` and `inferred_types` declare its fields
     unclear_fields   refuses to order the strings of a field without a certain type
     spellings        restores the text of fields that are only copied
     remedies         writes the `types=` that error messages advise

@@ -1,8 +1,8 @@
-"""The operation that converts the fields that `Dataset.read(types=)` names."""
+"""The declarations of the fields that `Dataset.read(types=)` names."""
 
 import re
 import sys
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import date, datetime, time
 from decimal import Decimal, InvalidOperation
@@ -11,30 +11,28 @@ from typing import Any, Protocol, TypeGuard
 from mapreduce.api import Context
 from mapreduce.columns.exact_columns import NO_TYPE, OTHERS, Columns
 from mapreduce.columns.placeholders import ANY_DATETIME, ANY_DECIMAL, GUESSES
-from mapreduce.data import columnar
-from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats.contract import shown
-from mapreduce.data.formats.tabular import as_row
 from mapreduce.data.formats.wanted import ALL, Wanted
-from mapreduce.dataset.base.fields import near_miss, warn_of_near_misses
 from mapreduce.dataset.base.operations import (
     Items,
     OnTables,
-    Operation,
     TypesAround,
     label_of,
     shown_as_read,
 )
 from mapreduce.dataset.csv_types import notations, remedies
-from mapreduce.dataset.csv_types.conversion import MAX_COLUMNS, Declaration
+from mapreduce.dataset.csv_types.conversion import MAX_COLUMNS, Conversion, Declaration
 from mapreduce.dataset.csv_types.missing_values import ByField, MissingValues
+from mapreduce.dataset.csv_types.notations import THOUSANDS
 from mapreduce.dataset.csv_types.strict_types import FLOAT
 from mapreduce.dataset.csv_types.unsampled_types import UnsampledTypes
-from mapreduce.engine.usercode import current
 from mapreduce.errors import JobError
 
 Types = Mapping[Any, Callable[[str], Any]]
 """Maps a field's name, or its index in headerless rows, to a type or a parsing function."""
+
+MAX_ADVISED_TYPES = 12
+"""How many of the user's types the remedy in an error message repeats."""
 
 _TRUTH = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 _WHOLE = re.compile(r"\s*([+-]?\d+)\.0*\s*")
@@ -62,8 +60,7 @@ PARSERS: dict[Any, Callable[[str], Any]] = {
     **{kind: kind.fromisoformat for kind in (date, datetime, time)},
 }
 """String parsers for the types whose constructors don't parse all the forms that we accept."""
-NUMBER_TYPES: dict[Any, str] = {int: "int", float: "float", Decimal: "decimal.Decimal"}
-"""The types that may have a regional notation of numbers, each as a program spells it."""
+NUMBER_TYPES = int, float, Decimal
 DATE_TYPES = date, datetime
 COLUMN_TYPES: dict[Any, str] = {
     int: "int64",
@@ -78,14 +75,12 @@ COLUMN_TYPES: dict[Any, str] = {
 
 
 @dataclass(frozen=True)
-class Typed(Operation):
+class Typed(Conversion):
     types: Types
     nulls: tuple[str, ...] = ()
     """The strings that stand for None in these fields, besides the empty one."""
     rejects: bool = False
-    """True to reject a row whose field can't be converted, instead of raising an error."""
     columns: tuple[str, ...] = ()
-    """The `columns` argument of `read`. A row may lack these fields without an error."""
     non_string_nulls: tuple[str, ...] = ()
     """Further strings that stand for None, unless the type is `str` or a user's function."""
     optional: tuple[Any, ...] = ()
@@ -138,81 +133,59 @@ class Typed(Operation):
             return converted
         return UnsampledTypes(vague, self.columns_after, types).watching(converted)
 
-    def apply(self, items: Items, context: Context) -> Items:
-        converters = [(name, self.declaration(name).converter()) for name in self.types]
-        rejects = self.rejects
-        lacking: set[Any] = set()
-        copies = rejects or bool(self.columns)
-        for original in map(as_row, items) if self.columns else items:
-            row = original.copy() if copies and isinstance(original, dict | list) else original
-            for name, convert in converters:
-                try:
-                    value = row[name]
-                except (LookupError, TypeError):
-                    if self._may_lack(name):
-                        continue
-                    self._refuse_lacking(original, name, context, is_first=name not in lacking)
-                    lacking.add(name)
-                    break
-                try:
-                    row[name] = convert(value)
-                except Exception as error:
-                    if rejects:
-                        _reject(original, name)
-                        break
-                    cause = "not a decimal" if isinstance(error, InvalidOperation) else error
-                    raise JobError(
-                        f"the field {name!r} is {shown(value)} in the row "
-                        f"{shown_as_read(row, context)} of {context.input!r}: {cause}; "
-                        + _remedy(name, self.types[name], str(value))
-                    ) from error
-            else:
-                yield row
-
-    def _may_lack(self, name: Any) -> bool:
-        return name in self.columns or name in self.optional
+    def declarations(self, row: Any) -> list[Declaration]:
+        return list(map(self.declaration, self.types))
 
     def declaration(self, name: Any) -> Declaration:
         kind = self.types[name]
         nulls = {*self.nulls, *dict(self.field_nulls).get(name, ())}
         if kind is not str:
             nulls.update([""], self.non_string_nulls if kind in COLUMN_TYPES else ())
-        notation = dict(self.notations).get(name, "")
-        return Declaration(name, frozenset(nulls), PARSERS.get(kind, kind), notation)
+        notation = notations.BY_NAME[dict(self.notations).get(name, "")]
+        is_required = name not in self.columns and name not in self.optional
+        parse = PARSERS.get(kind, kind)
+        return Declaration(name, frozenset(nulls), parse, notation, is_required=is_required)
 
-    def _refuse_lacking(self, row: Any, name: Any, context: Context, *, is_first: bool) -> None:
-        """Reject a row that lacks a field, or raise `JobError`."""
-        present = row if isinstance(row, dict) else ()
-        if not self.rejects:
-            raise JobError(
-                f"types names the field {name!r}, which the row {shown_as_read(row, context)} of "
-                f"{context.input!r} lacks{near_miss(name, present)}"
-            ) from None
-        if is_first:
-            warn_of_near_misses("types", [name], present, context)
-        current.reject_record(row, f"no field {name}")
+    def error(self, name: Any, row: Any, cause: Exception, context: Context) -> JobError:
+        reason = "not a decimal" if isinstance(cause, InvalidOperation) else cause
+        return JobError(
+            f"the field {name!r} is {shown(row[name])} in the row {shown_as_read(row, context)} of "
+            f"{context.input!r}: {reason}; {self._remedy(name, str(row[name]))}"
+        )
+
+    def _remedy(self, name: Any, text: str) -> str:
+        kind = self.types[name]
+        is_fraction = kind is int and FLOAT.accepts(text) and not THOUSANDS.fullmatch(text)
+        if not is_fraction and (advice := self.advice(name, [text])):
+            return f"if all its values are written like that, pass {advice}"
+        return (
+            "pass a function in `types` that reads such strings, list them in `nulls`, or drop "
+            'these rows with on_error="reject"'
+        )
+
+    def advice(self, name: Any, texts: Collection[str], nulls: Sequence[str] = ()) -> str:
+        """Return the `types=` that would convert a field's regional strings, or ""."""
+        kind = self.types[name]
+        if kind in DATE_TYPES and all(map(notations.ANY_DATE.fullmatch, texts)):
+            formulas = remedies.of_dates(texts, keeps_time=kind is datetime)
+        elif kind in NUMBER_TYPES and all(map(notations.ANY_NUMBER.fullmatch, texts)):
+            formulas = remedies.of_numbers(texts, _source_of(kind))
+        else:
+            return ""
+        advice = remedies.advice(name, formulas, nulls) if formulas else ""
+        return remedies.keeping(self.entries(without=name), advice)
+
+    def entries(self, without: Any = None) -> str:
+        """Return the source code with which an advised `types=` must begin, to keep these types."""
+        others = {name: kind for name, kind in self.types.items() if name != without}
+        if len(others) > MAX_ADVISED_TYPES or any(k not in COLUMN_TYPES for k in others.values()):
+            return remedies.OWN_TYPES
+        return "".join(f"{name!r}: {_source_of(kind)}, " for name, kind in others.items())
 
     @property
     def on_tables(self) -> OnTables:
-        return OnTables.PASSES.only_if(
-            len(self.types) <= MAX_COLUMNS
-            and all(kind in (*PARSERS, str, float, Decimal) for kind in self.types.values())
-        )
-
-    def of_table(self, table: ItemTable) -> ItemTable:
-        row = dict(table.row(name for name in self.types if not self._may_lack(name)))
-        unfit: dict[int, str] = {}
-        for name in filter(row.__contains__, self.types):
-            row[name], places = self.declaration(name).of_column(row[name])
-            unfit = dict.fromkeys(places, name) | unfit
-        if not unfit:
-            return table.with_layout(row)
-        if not self.rejects:
-            raise NeedsRows
-        places = sorted(unfit)
-        for place, original in zip(places, table.take(places)):
-            _reject(as_row(original), unfit[place])
-        return table.with_layout(row).filter(columnar.parsing.all_but(places, table.size))
+        has_kernels = all(kind in COLUMN_TYPES for kind in self.types.values())
+        return OnTables.PASSES.only_if(has_kernels and len(self.types) <= MAX_COLUMNS)
 
 
 def typed(types: Any, missing: MissingValues, rejects: bool, columns: tuple[str, ...]) -> Typed:
@@ -225,27 +198,8 @@ def typed(types: Any, missing: MissingValues, rejects: bool, columns: tuple[str,
     return Typed(types, missing.listed or (), rejects, columns, field_nulls=missing.by_field)
 
 
-def regional_conversions(kind: Any, texts: Collection[str]) -> list[remedies.Conversion]:
-    """Return the ways in which a user's function could convert regional strings to a type."""
-    if kind in DATE_TYPES and all(map(notations.ANY_DATE.fullmatch, texts)):
-        return remedies.of_dates(texts, keeps_time=kind is datetime)
-    if kind in NUMBER_TYPES and all(map(notations.ANY_NUMBER.fullmatch, texts)):
-        return remedies.of_numbers(texts, NUMBER_TYPES[kind])
-    return []
-
-
-def _reject(row: Any, name: Any) -> None:
-    current.reject_record(row, f"{name} does not fit its type")
-
-
-def _remedy(name: Any, kind: Any, text: str) -> str:
-    is_fraction = kind is int and FLOAT.accepts(text) and not notations.THOUSANDS.fullmatch(text)
-    if not is_fraction and (conversions := regional_conversions(kind, [text])):
-        return f"if all its values are written like that, pass {remedies.advice(name, conversions)}"
-    return (
-        "pass a function in `types` that reads such strings, list them in `nulls`, or drop these "
-        'rows with on_error="reject"'
-    )
+def _source_of(kind: Any) -> str:
+    return f"{kind.__module__}.{kind.__name__}".removeprefix("builtins.")
 
 
 # Arrow schemas as `types=` -----------------------------------------------------------------------

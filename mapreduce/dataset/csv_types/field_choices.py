@@ -6,25 +6,24 @@ import heapq
 from collections.abc import Callable, Iterable
 from datetime import datetime
 from decimal import Decimal
-from typing import Any
 
 import msgspec
 
 from mapreduce.columns import placeholders
 from mapreduce.data.formats.contract import shown
 from mapreduce.dataset.csv_types import (
-    declared_types,
     notations,
     readings,
     remedies,
     source_types,
     strict_types,
 )
-from mapreduce.dataset.csv_types.conversion import Declaration, FieldName
+from mapreduce.dataset.csv_types.conversion import FieldName
 from mapreduce.dataset.csv_types.decimal_marks import DecimalMarks
+from mapreduce.dataset.csv_types.declared_types import DATE_TYPES, NUMBER_TYPES, Typed
 from mapreduce.dataset.csv_types.missing_values import MissingValues
 from mapreduce.dataset.csv_types.readings import Reading, Unclear
-from mapreduce.dataset.csv_types.remedies import Conversion
+from mapreduce.dataset.csv_types.remedies import Formula
 from mapreduce.dataset.csv_types.sampled import FieldValues
 from mapreduce.dataset.csv_types.source_types import FieldType
 from mapreduce.errors import JobError
@@ -92,17 +91,18 @@ def unsampled(name: FieldName) -> FieldType:
 
 
 def declared(
-    field: Declaration, sampled: FieldValues, kind: Any, decimal_marks: DecimalMarks
+    name: FieldName, sampled: FieldValues, typed: Typed, decimal_marks: DecimalMarks
 ) -> FieldType:
     """Return the notation of a declared field. Raises `JobError` if its values fit two."""
-    name, nulls, parse, *_ = field
-    has_dates = kind in declared_types.DATE_TYPES
-    if not (has_dates or kind in declared_types.NUMBER_TYPES):
+    _, nulls, parse, *_ = typed.declaration(name)
+    kind = typed.types[name]
+    has_dates = kind in DATE_TYPES
+    if not (has_dates or kind in NUMBER_TYPES):
         return FieldType(name, source_types.DECLARED)
     values = sampled.without(nulls)
     notation = readings.declared_notation(values, parse, has_dates=has_dates)
     if notation := notation or (None if has_dates else decimal_marks.settled(name, values)):
-        parse = notations.parser(notation.name, parse)
+        parse = notation.parser(parse)
         placeholder = ""
         if kind is Decimal:
             placeholder = _placeholder(_examples(values.to_check(parse)), parse)
@@ -111,11 +111,10 @@ def declared(
         return FieldType(name, source_types.DECLARED, notation.name, placeholder=placeholder)
     pattern = notations.ANY_DATE if has_dates else notations.ANY_NUMBER
     examples = _examples(text for text in values if pattern.fullmatch(text))
-    conversions = declared_types.regional_conversions(kind, examples)
+    advice = typed.advice(name, examples, sampled.among(nulls - {""}))
     raise JobError(
         f"the field {name!r} is declared as {kind.__name__}, but its values, such as "
-        f"{examples[0]!r}, fit two readings: keep your other `types`, and give read "
-        f"{remedies.advice(name, conversions, sampled.among(nulls - {''}))}"
+        f"{examples[0]!r}, fit two readings: give read {advice or 'a function for it in `types`'}"
     )
 
 
@@ -153,21 +152,21 @@ def _problem(
     examples = _examples(values)
     reading = unclear.without_marks
     if reading and unclear.has_dates and reading.notation is notations.PLAIN:
-        conversions = [Conversion(f"{reading.type.source}.fromisoformat(text)")]
+        formulas = [Formula(f"{reading.type.source}.fromisoformat(text)")]
     elif unclear.has_dates:
-        conversions = remedies.of_dates(sorted(set(values))[:MAX_DATES])
+        formulas = remedies.of_dates(sorted(set(values))[:MAX_DATES])
     elif reading:
         has_point = reading.decimal_mark == "."
-        conversions = remedies.of_numbers(examples, reading.type.source, has_point=has_point)
+        formulas = remedies.of_numbers(examples, reading.type.source, has_point=has_point)
     else:
-        conversions = remedies.of_numbers(examples, "float")
+        formulas = remedies.of_numbers(examples, "float")
     if reading:
         cause = f"it contains {marks}"
-    elif len(conversions) > 1:
+    elif len(formulas) > 1:
         cause = "its values fit several readings"
     else:
         cause = "its notation is not one that types are inferred from"
-    advice = remedies.advice(name, conversions, sampled.among(nulls - {""}))
+    advice = remedies.advice(name, formulas, sampled.among(nulls - {""}))
     return f"{cause}: give read {advice}"
 
 

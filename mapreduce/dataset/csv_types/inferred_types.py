@@ -1,34 +1,33 @@
-"""The operation that converts CSV fields to the types that the client has inferred."""
+"""The declarations of the CSV fields whose types the client has inferred."""
 
 import functools
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Context
 from mapreduce.columns.exact_columns import TEXT, UNTYPED, Columns
-from mapreduce.data import columnar, formats
-from mapreduce.data.columnar.stream import TableStream
-from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.wanted import ALL, Wanted
-from mapreduce.dataset.base.operations import Items, OnTables, Operation, TypesAround
+from mapreduce.dataset.base.operations import OnTables
 from mapreduce.dataset.csv_types import notations, remedies, strict_types
-from mapreduce.dataset.csv_types.conversion import MAX_COLUMNS, Converter, Declaration, FieldName
+from mapreduce.dataset.csv_types.conversion import Conversion, Converter, Declaration, FieldName
 from mapreduce.dataset.csv_types.missing_values import ByField, MissingValues
-from mapreduce.dataset.csv_types.spellings import PREFIX, Spellings
+from mapreduce.dataset.csv_types.spellings import Spellings, unless_marked
 from mapreduce.dataset.csv_types.strict_types import BY_NAME, FIRST_NULLS, FLOAT, UNKNOWN
 from mapreduce.errors import JobError
 
 MAX_CACHED = 1 << 17
 MAX_CACHED_PER_FIELD = 1 << 12
 """How many converted values a task keeps, because most fields repeat their values."""
-MAX_SHAPES = 64
-"""For how many different lists of fields a task keeps the converters."""
+
+
+class _Respelled(ValueError):
+    """The name of a value's partition folder would differ from the value's text."""
 
 
 @dataclass(frozen=True)
-class Inferred(Operation):
+class Inferred(Conversion):
     """Convert the fields that `types=` does not name. Rows of other formats pass unchanged."""
 
     types: Mapping[FieldName, str]
@@ -56,6 +55,8 @@ class Inferred(Operation):
     """The task's record of the text of the `remembered` fields."""
     placeholders: tuple[tuple[FieldName, str], ...] = ()
     """The fields whose time zone the sample has shown, each with its column type."""
+    entries: str = ""
+    """The user's `types`, for remedies; see `Typed.entries`."""
 
     @property
     def on_tables(self) -> OnTables:
@@ -82,71 +83,17 @@ class Inferred(Operation):
             return TEXT
         return dict(self.placeholders).get(name, BY_NAME[self.types[name]].column_type)
 
-    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
-        if not isinstance(items, TableStream):
-            return self.apply(items, context)
-        return items.map(
-            lambda table: self.of_table(table) if self._is_csv(context.input) else table,
-            lambda rows: self.apply(rows, context),
-        )
+    @property
+    def shape_of(self) -> Callable[[Any], Hashable]:
+        # Without a header, rows may differ in length. Late rows may be from different files.
+        return (lambda row: tuple(row) if type(row) is dict else len(row)) if self.is_late else len
 
-    def apply(self, items: Items, context: Context) -> Items:
-        path = None
-        is_csv = False
-        converter_of = functools.cache(self._converter)
-        remembered = set(self.remembered)
-        by_shape: dict[object, tuple[list[tuple[Any, Converter]], list[Any]]] = {}
-        for row in items:
-            if context.input != path:
-                path = context.input
-                is_csv = isinstance(row, dict | list) and self._is_csv(path)
-                by_shape.clear()
-            if not is_csv:
-                yield row
-                continue
-            # Without a header, rows may differ in length. Late rows may be from different files.
-            shape = tuple(row) if self.is_late and type(row) is dict else len(row)
-            if shape not in by_shape:
-                if len(by_shape) == MAX_SHAPES:
-                    by_shape.clear()
-                of_row = [(field.name, converter_of(field)) for field in self._declarations(row)]
-                by_shape[shape] = of_row, [name for name, _ in of_row if name in remembered]
-            of_row, recorded = by_shape[shape]
-            names = recorded and [name for name in recorded if _is_text(row[name])]
-            texts = names and [row[name] for name in names]
-            try:
-                for name, convert in of_row:
-                    row[name] = convert(row[name])
-            except JobError:
-                raise
-            except ValueError:
-                raise self._contradiction(name, str(row[name]), context.input) from None
-            if texts and self.spellings is not None:
-                self.spellings.record(names, [row[name] for name in names], texts)
-            yield row
-
-    def of_table(self, table: ItemTable) -> ItemTable:
-        row = dict(table.row())
-        fields = self._declarations(row)
-        if len(fields) > MAX_COLUMNS:
-            raise NeedsRows
-        for field in fields:
-            if not self.is_late or columnar.parsing.is_text(row[field.name]):
-                row[field.name], refused = field.of_column(row[field.name].cast(TEXT))
-                if refused:
-                    raise NeedsRows  # `apply` reports the value
-        return table.with_layout(row)
-
-    def _is_csv(self, path: str) -> bool:
-        return self.is_late or formats.reading(self.input_format).of_file(path).has_untyped_fields
-
-    def _declarations(self, row: dict[str, Any] | list[Any]) -> list[Declaration]:
-        """Return the fields to convert in all rows that have the same fields as `row`."""
+    def declarations(self, row: Any) -> list[Declaration]:
         declared = set(self.declared)
-        names: Iterable[FieldName]
+        names: Iterable[FieldName] = ()
         if isinstance(row, dict):
             names = (name for name in row if name not in declared and self.used.includes(name))
-        else:
+        elif isinstance(row, list):
             names = (at for at in range(len(row)) if declared.isdisjoint([at, at - len(row)]))
         listed = frozenset(["", *(self.nulls or ())])
         other_nulls = listed.union(self.default_nulls) if self.nulls is None else listed
@@ -155,38 +102,37 @@ class Inferred(Operation):
         notation_names = dict(self.notations)
         fields = []
         for name in names:
-            nulls = other_nulls if name in self.types else string_nulls
-            nulls = string_nulls | {""} if self.types.get(name) == UNKNOWN.name else nulls
-            nulls = nulls.union(field_nulls[name]) if name in field_nulls else nulls
-            if name in self.types:
-                kind = BY_NAME[self.types[name]]
-                notation = notation_names.get(name, "")
-                fields.append(Declaration(name, nulls, kind.parse, notation, kind.grammar))
-            elif nulls:
-                fields.append(Declaration(name, nulls))
+            kind = BY_NAME[self.types.get(name, UNKNOWN.name)]
+            nulls = string_nulls if kind is UNKNOWN else other_nulls
+            nulls = nulls.union(field_nulls.get(name, ()), [""] * (name in self.types))
+            notation = notations.BY_NAME[notation_names.get(name, "") if name in self.types else ""]
+            if nulls:
+                fields.append(
+                    Declaration(
+                        name, nulls, kind.parse, notation, kind.grammar, keeps_values=self.is_late
+                    )
+                )
         return fields
 
-    def _converter(self, field: Declaration) -> Converter:
-        """Return the function that converts a field's values in rows."""
+    def converter(self, field: Declaration) -> Converter:
         convert = field.converter()
         if field.name not in self.types:
             return convert
-        if self.is_late:  # a cache would confuse equal values, as 1 and 1.0
-            return functools.partial(_convert_late, convert)
         if field.name in self.in_folders:
-            convert = functools.partial(self._convert_folder, field.name, convert)
-        cache_size = min(MAX_CACHED_PER_FIELD, MAX_CACHED // len(self.types))
-        return functools.lru_cache(cache_size)(convert)
+            convert = functools.partial(_convert_folder, convert)
+        if self.is_late:  # a cache would confuse equal values, as 1 and 1.0
+            convert = functools.partial(unless_marked, convert)
+        else:
+            cache_size = min(MAX_CACHED_PER_FIELD, MAX_CACHED // len(self.types))
+            convert = functools.lru_cache(cache_size)(convert)
+        if self.spellings is not None and field.name in self.remembered:
+            return self.spellings.recording(field.name, convert)
+        return convert
 
-    def _convert_folder(self, name: FieldName, convert: Converter, text: object) -> Any:
-        """Convert a value, or raise `JobError` if its folder would not be named like its text."""
-        value = convert(text)
-        spelled = str(value).lower() if isinstance(value, bool) else str(value)
-        if value is not None and spelled != str(text):
-            raise respelled_folder(name, self.types[name], f"{text} would become {spelled}")
-        return value
-
-    def _contradiction(self, name: FieldName, text: str, path: str) -> JobError:
+    def error(self, name: Any, row: Any, cause: Exception, context: Context) -> JobError:
+        if isinstance(cause, _Respelled):
+            return respelled_folder(name, self.types[name], str(cause), self.entries)
+        text = str(row[name])
         kind = BY_NAME[self.types[name]]
         notation = notations.BY_NAME[dict(self.notations).get(name, "")]
         plain = notation.to_plain(text) or ""
@@ -205,30 +151,27 @@ class Inferred(Operation):
             remedy = f"{nulls} if that is a missing value, or "
         else:
             remedy = f"nulls={[*self.nulls, text]} if that is a missing value in any field, or "
-        place = "" if self.is_late else f" in {path!r}"
+        place = "" if self.is_late else f" in {context.input!r}"
         message = (
             f"the field {name!r} is {shown(text)}{place}, but its type was inferred as "
             f"{kind.name} from a sample: give read {remedy}types={{{name!r}: str}} to keep the "
             "strings"
         )
-        return JobError(remedies.with_reminder(self.declared, message))
+        return JobError(remedies.keeping(self.entries, message))
 
 
-def _is_text(value: object) -> bool:
-    """Return whether a value is text from a file, which has not been converted."""
-    return type(value) is str and not value.startswith(PREFIX)
+def _convert_folder(convert: Converter, text: object) -> Any:
+    value = convert(text)
+    spelled = str(value).lower() if isinstance(value, bool) else str(value)
+    if value is not None and spelled != str(text):
+        raise _Respelled(f"{text} would become {spelled}")
+    return value
 
 
-def _convert_late(convert: Converter, value: object) -> Any:
-    if _is_text(value):
-        return convert(value)
-    return value.removeprefix(PREFIX) if type(value) is str else value
-
-
-def respelled_folder(name: FieldName, type_name: str, change: str) -> JobError:
+def respelled_folder(name: FieldName, type_name: str, change: str, entries: str) -> JobError:
     """Return the error for a `partition_by` field whose spelling default inference changes."""
     return JobError(
         f"the field {name!r} names partition folders, but its type was inferred as {type_name}, "
-        f"so {change}: give read types={{{name!r}: str}} to keep the spelling, or "
-        f"types={{{name!r}: {BY_NAME[type_name].source}}} to change it"
+        f"so {change}: give read types={{{entries}{name!r}: str}} to keep the spelling, or "
+        f"types={{{entries}{name!r}: {BY_NAME[type_name].source}}} to change it"
     )

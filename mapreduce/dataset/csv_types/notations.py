@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable
 from datetime import date
 from numbers import Number
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 THOUSANDS = re.compile(r" *-?[1-9]\d{0,2}\.\d{3} *", re.ASCII)
 """Matches a number such as 12.000, which means twelve thousand in much of Europe."""
@@ -38,6 +38,11 @@ class Notation(NamedTuple):
         if (plain := self.to_plain(text)) is None:
             raise ValueError(f"the field's other values are written with {self.name}")
         return plain
+
+    def parser(self, parse: Callable[[str], Any]) -> Callable[[str], Any]:
+        """Return a function that applies `parse` to strings in this notation."""
+        rewrite = self.rewrite
+        return (lambda text: parse(rewrite(text))) if self.name else parse
 
 
 def _numbers(name: str, *, group: str, point: str) -> Notation:
@@ -114,14 +119,6 @@ def fits_both_marks(text: str) -> bool:
     """Return whether a string such as 1,759 has two values, depending on the decimal mark."""
     as_point = DECIMAL_POINT.to_plain(text)
     return as_point is not None and DECIMAL_COMMA.to_plain(text) not in (None, as_point)
-
-
-def parser(notation_name: str, parse: Callable[[str], object]) -> Callable[[str], object]:
-    """Return a function that applies `parse` to strings in the named notation."""
-    if not notation_name:
-        return parse
-    rewrite = BY_NAME[notation_name].rewrite
-    return lambda text: parse(rewrite(text))
 
 
 def spelled(value: object, notation: Notation, separator: str) -> object:

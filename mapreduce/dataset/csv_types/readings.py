@@ -23,7 +23,7 @@ from mapreduce.dataset.csv_types.notations import (
     Notation,
 )
 from mapreduce.dataset.csv_types.sampled import FieldValues
-from mapreduce.dataset.csv_types.strict_types import FLOAT, IN_ORDER, SIGNED, StrictType
+from mapreduce.dataset.csv_types.strict_types import FLOAT, IN_ORDER, SIGNED, StrictType, parses
 
 MAX_MARKS = 2
 """How many distinct strings without a digit may be marks. Any others are odd cells."""
@@ -206,7 +206,7 @@ def declared_notation(
     """
     if not has_dates and _is_ambiguous_beside_commas(values):
         return None
-    refused = {text for text in values.to_check(parse) if not _parses(parse, text)}
+    refused = {text for text in values.to_check(parse) if not parses(parse, text)}
     regional = notations.OF_DATES if has_dates else notations.OF_NUMBERS
     if not (has_dates or _points_may_group(values) or any("," in text for text in refused)):
         return PLAIN
@@ -242,13 +242,5 @@ def _plain_unless_grouped(values: FieldValues, refused: Collection[str]) -> Nota
 
 
 def _fitting(notation: Notation, parse: Callable[[str], Any], texts: Iterable[str]) -> set[str]:
-    parse_in_notation = notations.parser(notation.name, parse)
-    return {text for text in texts if _parses(parse_in_notation, text)}
-
-
-def _parses(parse: Callable[[str], Any], text: str) -> bool:
-    try:
-        parse(text)
-    except (ValueError, ArithmeticError):
-        return False
-    return True
+    parse_in_notation = notation.parser(parse)
+    return {text for text in texts if parses(parse_in_notation, text)}

@@ -33,6 +33,11 @@ class ReadOptions:
     """None means that the user has left the argument out."""
     nulls: MissingValues = dataclasses.field(default_factory=MissingValues)
 
+    @property
+    def declared(self) -> Typed:
+        """The operation for `types=`, which names no field if the argument is left out."""
+        return next((op for op in self.conversions if isinstance(op, Typed)), Typed({}))
+
 
 class FieldType(msgspec.Struct, frozen=True, array_like=True):
     """How one field is read."""
@@ -95,7 +100,7 @@ def conversions(
     converted = {field.name: field for field in types.fields if field.is_converted}
     inferred = dataclasses.replace(
         late_conversion(source, converted),
-        declared=(*declared_fields(source), *(f.name for f in types.fields if f.kind == PARTITION)),
+        declared=(*source.declared.types, *(f.name for f in types.fields if f.kind == PARTITION)),
         input_format=input_format,
         field_nulls=source.nulls.by_field,
         is_default=is_default,
@@ -132,11 +137,6 @@ def late_conversion(source: ReadOptions, fields: Mapping[FieldName, FieldType]) 
         notations=tuple((name, f.notation) for name, f in fields.items() if f.notation),
         is_default=True,
         is_late=True,
+        entries=source.declared.entries(),
         placeholders=tuple((name, f.placeholder) for name, f in fields.items() if f.placeholder),
     )
-
-
-def declared_fields(source: ReadOptions) -> tuple[FieldName, ...]:
-    """Return the fields that the `types` of a source names."""
-    typed = (operation for operation in source.conversions if isinstance(operation, Typed))
-    return tuple(name for operation in typed for name in operation.types)

@@ -9,16 +9,16 @@ the same value, such as NA for an empty field.
 """
 
 import functools
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from datetime import date, datetime
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal
 
 from mapreduce.api import Context
 from mapreduce.columns.exact_columns import NO_TYPE, UNREAD, Columns
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.base.operations import Items, KeepsRows
-from mapreduce.dataset.csv_types.conversion import FieldName
+from mapreduce.dataset.csv_types.conversion import Converter, FieldName
 from mapreduce.dataset.csv_types.notations import BY_NAME, Notation, spelled
 
 ROWS = 1 << 14
@@ -33,14 +33,6 @@ PREFIX = "\ufdd0"
 _UNSHARED = frozenset([float, date, datetime])
 
 
-class _Recorded(NamedTuple):
-    """The recorded fields of one row. Holding the values keeps their ids from being used again."""
-
-    names: Sequence[FieldName]
-    values: Sequence[Any]
-    texts: Sequence[Any]
-
-
 class Spellings:
     """The text of the values in the rows that a task has converted most recently."""
 
@@ -48,31 +40,36 @@ class Spellings:
         self, field_count: int, regional: Collection[FieldName], *, reads_ahead: bool
     ) -> None:
         """`regional` are the fields whose text would be misread in a field of another notation."""
-        self._window = min(ROWS, MAX_VALUES // max(1, field_count)) if reads_ahead else MIN_ROWS
+        rows = min(ROWS, MAX_VALUES // max(1, field_count)) if reads_ahead else MIN_ROWS
+        self._window = rows * field_count
+        self._max_recorded = (2 * rows + 8 * MIN_ROWS) * field_count
         self._regional = regional
-        self._rows: list[_Recorded] = []
+        self._recorded: list[tuple[FieldName, Any, str]] = []
+        """Each field, value and text. Holding the values keeps their ids from being used again."""
         self._by_field: dict[tuple[FieldName, int], Any] = {}
         self._by_id: dict[int, Any] = {}
 
-    def record(
-        self, names: Sequence[FieldName], values: Sequence[Any], texts: Sequence[Any]
-    ) -> None:
-        """Record the fields `names` of a row, after and before their conversion."""
-        if len(self._rows) >= 2 * self._window + 8 * MIN_ROWS:
-            kept = self._rows[-self._window :]
-            self._rows = []
-            self._by_field = {}
-            self._by_id = {}
-            for row in kept:
-                self.record(*row)
-        self._rows.append(_Recorded(names, values, texts))
-        ids = list(map(id, values))
-        self._by_field.update(zip(zip(names, ids), texts))
-        if self._regional:
-            entries = zip(names, ids, texts)
-            self._by_id.update((key, text) for n, key, text in entries if n not in self._regional)
-        else:
-            self._by_id.update(zip(ids, texts))
+    def recording(self, name: FieldName, convert: Converter) -> Converter:
+        """Return a converter that also records the text of each value."""
+        is_plain = name not in self._regional
+
+        def record(text: Any) -> Any:
+            value = convert(text)
+            if type(text) is str and PREFIX not in text:
+                self._recorded.append((name, value, text))
+                self._by_field[name, id(value)] = text
+                if is_plain:
+                    self._by_id[id(value)] = text
+                if len(self._recorded) > self._max_recorded:
+                    self._forget_oldest()
+            return value
+
+        return record
+
+    def _forget_oldest(self) -> None:
+        self._recorded = kept = self._recorded[-self._window :]
+        self._by_field = {(name, id(value)): text for name, value, text in kept}
+        self._by_id = {id(value): text for name, value, text in kept if name not in self._regional}
 
     def of_values(self, values: Iterable[Any]) -> list[Any]:
         """Return the text of each float and date that was read, and any other value itself."""
@@ -167,3 +164,9 @@ class MarkOwnStrings(KeepsRows):
             if type(row.get(name)) is str:
                 row = {**row, name: PREFIX + row[name]}
         return row
+
+
+def unless_marked(convert: Converter, value: object) -> Any:
+    """Convert a value, or remove the prefix that `MarkOwnStrings` has added."""
+    is_marked = type(value) is str and value.startswith(PREFIX)
+    return str(value).removeprefix(PREFIX) if is_marked else convert(value)

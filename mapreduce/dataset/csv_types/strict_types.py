@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from mapreduce.columns.exact_columns import NO_TYPE
 from mapreduce.columns.placeholders import ANY_DATETIME
-from mapreduce.dataset.csv_types.notations import THOUSANDS
+from mapreduce.dataset.csv_types.notations import NO_THOUSANDS
 
 FIRST_NULLS = ("N/A", "NA", "NULL", "NaN", "null")
 """The `DEFAULT_NULLS` of the jobs that were stored with a plan version below 5."""
@@ -58,11 +58,15 @@ class StrictType(NamedTuple):
     """
 
     def accepts(self, text: str) -> bool:
-        try:
-            self.parse(text)
-        except ValueError:
-            return False
-        return True
+        return parses(self.parse, text)
+
+
+def parses(parse: Callable[[str], Any], text: str) -> bool:
+    try:
+        parse(text)
+    except (ValueError, ArithmeticError):
+        return False
+    return True
 
 
 def _checked(pattern: re.Pattern[str], text: str) -> str:
@@ -94,12 +98,6 @@ def _parse_float(text: str) -> float:
     if may_be_rounded or overflows or underflows:
         raise ValueError(text)
     return number
-
-
-def _parse_unambiguous_float(text: str) -> float:
-    if THOUSANDS.fullmatch(text):
-        raise ValueError(text)
-    return _parse_float(text)
 
 
 def _with_plus(kind: StrictType) -> StrictType:
@@ -137,7 +135,7 @@ FLOAT = StrictType(
 )
 UNAMBIGUOUS_FLOAT = StrictType(
     "float without thousands separators",
-    _parse_unambiguous_float,
+    NO_THOUSANDS.parser(_parse_float),
     "double",
     "float",
     r"-?(?:0(?:\.\d{1,30})?|[1-9]\d{0,14}(?:\.\d\d?|\.\d{4,30})?)",

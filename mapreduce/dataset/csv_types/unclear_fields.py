@@ -16,6 +16,7 @@ from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import as_row
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.base.operations import Function, Items, KeepsRows, OnTables
+from mapreduce.dataset.csv_types import remedies
 from mapreduce.dataset.csv_types.notations import ANY_DATE, ANY_NUMBER, THOUSANDS, fits_both_marks
 from mapreduce.dataset.csv_types.strict_types import FLOAT
 from mapreduce.errors import JobError
@@ -32,6 +33,16 @@ class Suspect(NamedTuple):
     """Why the field is unclear, and the remedy."""
     is_copy: bool = True
     """False if a function or expression has made the key, perhaps from other fields."""
+    entries: str = ""
+    """The user's `types`; see `Typed.entries`."""
+
+    def refusal(self, event: str, purpose: str) -> JobError:
+        """Return the error for an `event`. Declaring the field as `str` serves the `purpose`."""
+        remedy = f"{self.problem}, or types={{{self.name!r}: str}} {purpose}"
+        return JobError(
+            f"{event}: the field {self.name!r} was read as strings, because "
+            + remedies.keeping(self.entries, remedy)
+        )
 
     def classify(self, text: str) -> str:
         """Return "regional", "plain" or "mark" if the field may contain a string, and else ""."""
@@ -63,11 +74,8 @@ class _Inspector:
                 suspect.is_copy or form == "regional" or self._is_harmful(suspect, form, text)
             ):
                 source = "" if suspect.is_copy else ", which may stem from an unclear field"
-                raise JobError(
-                    f"{self._label} can't order or add the string {shown(text)}{source}: the field "
-                    f"{suspect.name!r} was read as strings, because {suspect.problem}, or "
-                    f"types={{{suspect.name!r}: str}} if you mean the strings"
-                )
+                event = f"{self._label} can't order or add the string {shown(text)}{source}"
+                raise suspect.refusal(event, "if you mean the strings")
 
     def _is_harmful(self, suspect: Suspect, form: str, text: str) -> bool:
         """Return whether the computed keys so far include numbers beside a mark, or out of order.
@@ -85,12 +93,8 @@ class _Inspector:
 
 def _inspect_copy(text: str, suspects: Suspects) -> None:
     if fits_both_marks(text):
-        name = suspects[0].name
-        raise JobError(
-            f"{shown(text)} might have another value in a file with commas: the field {name!r} was "
-            f"read as strings, because {suspects[0].problem}, or types={{{name!r}: str}} to copy "
-            "the text"
-        )
+        event = f"{shown(text)} might have another value in a file with commas"
+        raise suspects[0].refusal(event, "to copy the text")
 
 
 def _fields_of(item: Any) -> Mapping[Any, Any]:

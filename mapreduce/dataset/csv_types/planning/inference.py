@@ -25,10 +25,10 @@ from mapreduce.data.inputs import Slice
 from mapreduce.data.inputs.mixed_formats import files_to_read
 from mapreduce.data.locations import is_scan
 from mapreduce.dataset.base.fields import near_miss
-from mapreduce.dataset.csv_types import csv_sample, field_choices, remedies, source_types
+from mapreduce.dataset.csv_types import csv_sample, field_choices, source_types
 from mapreduce.dataset.csv_types.conversion import FieldName
 from mapreduce.dataset.csv_types.decimal_marks import DecimalMarks
-from mapreduce.dataset.csv_types.declared_types import NUMBER_TYPES, Typed
+from mapreduce.dataset.csv_types.declared_types import NUMBER_TYPES
 from mapreduce.dataset.csv_types.sampled import FieldValues
 from mapreduce.dataset.csv_types.source_types import PARTITION, FieldType, SourceTypes
 from mapreduce.dataset.plan import sources
@@ -127,7 +127,7 @@ def _infer_source(source: Source, job_inputs: Sequence[Input], store: Store | No
     names = sorted(values.keys() | sample.in_paths.keys(), key=str)
     for operation in source.conversions:
         if isinstance(operation, SelectOrNone):
-            kept = {*operation.names, *source_types.declared_fields(source)}
+            kept = {*operation.names, *source.declared.types}
             names = [name for name in names if name in kept]
     return SourceTypes(tuple(_field_types(source, names, values)), sample.has_other_formats)
 
@@ -135,8 +135,7 @@ def _infer_source(source: Source, job_inputs: Sequence[Input], store: Store | No
 def _field_types(
     source: Source, names: Sequence[FieldName], values: dict[FieldName, FieldValues]
 ) -> Iterator[FieldType]:
-    typed = next((op for op in source.conversions if isinstance(op, Typed)), Typed({}))
-    typed = typed.with_inferred_nulls(source.nulls, in_strings=False)
+    typed = source.declared.with_inferred_nulls(source.nulls, in_strings=False)
     not_numbers = {name for name, kind in typed.types.items() if kind not in NUMBER_TYPES}
     marks = DecimalMarks({n: v for n, v in values.items() if n not in not_numbers}, source.nulls)
     for name in names:
@@ -144,12 +143,9 @@ def _field_types(
         key = name - len(values) if isinstance(name, int) and name not in typed.types else name
         if key in typed.types:
             sampled = values.get(name, FieldValues())
-            yield field_choices.declared(typed.declaration(key), sampled, typed.types[key], marks)
+            yield field_choices.declared(key, sampled, typed, marks)
         elif name in values:
-            kind = field_choices.inferred(name, values[name], source.nulls, marks)
-            yield msgspec.structs.replace(
-                kind, problem=remedies.with_reminder(typed.types, kind.problem)
-            )
+            yield field_choices.inferred(name, values[name], source.nulls, marks)
         else:
             yield FieldType(name, PARTITION)
 

@@ -14,6 +14,7 @@ from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.paths import lower
 from mapreduce.dataset.base.fields import Field, names_in
 from mapreduce.dataset.base.operations import Call, KeepsRows, MakesKeys, Operation
+from mapreduce.dataset.csv_types.remedies import OWN_TYPES
 from mapreduce.dataset.csv_types.source_types import FieldType, SourceTypes
 from mapreduce.dataset.plan.nodes import Source
 from mapreduce.dataset.shuffles.aggregation import PartialRows
@@ -70,6 +71,8 @@ class Lineage:
     """The CSV fields that a user's function has received."""
     is_only_csv: bool = False
     """True if any field outside of `columns` can only be a CSV field that the sample lacks."""
+    entries: str = ""
+    """The user's `types`, for the remedy for such a field; see `Typed.entries`."""
 
     @classmethod
     def of_source(cls, source: Source, types: SourceTypes) -> "Lineage":
@@ -79,7 +82,8 @@ class Lineage:
             return Column((origin,) if is_traced else (), (), not types.has_other_formats)
 
         columns = {kind.name: column(kind) for kind in types.fields}
-        return cls(columns, is_only_csv=not (types.refusal or types.has_other_formats))
+        is_only_csv = not (types.refusal or types.has_other_formats)
+        return cls(columns, (), is_only_csv, source.declared.entries())
 
     @classmethod
     def merged(cls, lineages: Sequence["Lineage"]) -> "Lineage":
@@ -95,7 +99,8 @@ class Lineage:
                 known.is_as_read and column.is_as_read,
             )
         hidden = _distinct(*(lineage.hidden for lineage in lineages))
-        return cls(columns, hidden, all(lineage.is_only_csv for lineage in lineages))
+        entries = OWN_TYPES if any(lineage.entries for lineage in lineages) else ""
+        return cls(columns, hidden, all(lineage.is_only_csv for lineage in lineages), entries)
 
     @property
     def all_origins(self) -> Origins:

@@ -18,13 +18,12 @@ from mapreduce.dataset.base.fields import Field, names_in
 from mapreduce.dataset.base.operations import Function, MakesKeys, Operation
 from mapreduce.dataset.csv_types import field_choices, remedies
 from mapreduce.dataset.csv_types.inferred_types import respelled_folder
-from mapreduce.dataset.csv_types.planning.lineage import Column, Lineage, Origins
+from mapreduce.dataset.csv_types.planning.lineage import Column, Lineage, Origin, Origins
 from mapreduce.dataset.csv_types.source_types import (
     UNCLEAR_DATES,
     UNCLEAR_NUMBERS,
     FieldType,
     SourceTypes,
-    declared_fields,
 )
 from mapreduce.dataset.csv_types.strict_types import BOOL, BY_NAME, DATE, INT, UNKNOWN
 from mapreduce.dataset.csv_types.unclear_fields import CheckedKey, RefuseUnclear, Suspect, Suspects
@@ -145,9 +144,9 @@ def _with_checks(operation: Operation, lineage: Lineage) -> list[Operation]:
 def with_comma_check(last: Node, lineage: Lineage) -> Node:
     """Return the pipeline with the check that an output with commas needs, if any."""
     suspects = {
-        name: tuple(_suspect(kind, is_copy=True) for kind in kinds)
+        name: tuple(map(_suspect_of, origins))
         for name, column in lineage.columns.items()
-        if (kinds := [kind for _, kind in column.copied if kind.is_misread_with_commas])
+        if (origins := [o for o in column.copied if o.type.is_misread_with_commas])
     }
     return Apply((last,), (RefuseUnclear("write", suspects, True),)) if suspects else last
 
@@ -182,22 +181,23 @@ def _checked_key(label: str, function: Any, lineage: Lineage) -> Any:
 def _suspects_of(name: Any, lineage: Lineage) -> Suspects:
     """Return the unclear fields from which a field may stem. None stands for any value."""
     if name is not None and name not in lineage.columns and lineage.is_only_csv:
-        return (_suspect(field_choices.unsampled(name), is_copy=True),)
+        return (_suspect(field_choices.unsampled(name), lineage.entries),)
     copied, computed, _ = Column((), lineage.all_origins) if name is None else lineage.column(name)
+    unclear = (o for o in computed if o.type.kind in (UNCLEAR_NUMBERS, UNCLEAR_DATES))
     return (
-        *(_suspect(kind, is_copy=True) for _, kind in copied if kind.problem),
-        *(_suspect(kind, is_copy=False) for _, kind in computed if _is_unclear(kind)),
+        *(_suspect_of(origin) for origin in copied if origin.type.problem),
+        *(_suspect_of(origin)._replace(is_copy=False) for origin in unclear),
     )
 
 
-def _is_unclear(kind: FieldType) -> bool:
-    return kind.kind in (UNCLEAR_NUMBERS, UNCLEAR_DATES)
+def _suspect_of(origin: Origin) -> Suspect:
+    return _suspect(origin.type, origin.source.declared.entries())
 
 
-def _suspect(kind: FieldType, *, is_copy: bool) -> Suspect:
+def _suspect(kind: FieldType, entries: str) -> Suspect:
     has_numbers = kind.kind != UNCLEAR_DATES
     has_dates = kind.kind != UNCLEAR_NUMBERS
-    return Suspect(kind.name, has_numbers, has_dates, kind.marks, kind.problem, is_copy)
+    return Suspect(kind.name, has_numbers, has_dates, kind.marks, kind.problem, entries=entries)
 
 
 # Keys, keyed splits and partition folders --------------------------------------------------------
@@ -229,21 +229,21 @@ def _check_codes(names: Iterable[str], lineage: Lineage) -> None:
                 f"would be one key: give read types={{{kind.name!r}: str}} to keep them apart, or "
                 f"types={{{kind.name!r}: float}} if they are equal"
             )
-            raise JobError(remedies.with_reminder(declared_fields(source), message))
+            raise JobError(remedies.keeping(source.declared.entries(), message))
 
 
 def _check_split(origins: Origins, key_names: Collection[str]) -> None:
     # A function is unlikely to make its key from a field without values.
     used = (o for o in origins if o.type.kind != UNKNOWN.name or o.type.name in key_names)
-    if converted := {o.type.name: BY_NAME[o.type.kind] for o in used if o.is_converted_implicitly}:
-        entries = ", ".join(f"{name!r}: {kind.source}" for name, kind in converted.items())
-        declared = [name for source, _ in origins for name in declared_fields(source)]
-        message = (
+    if converted := [origin for origin in used if origin.is_converted_implicitly]:
+        source = converted[0].source
+        kinds = {kind.name: BY_NAME[kind.kind] for other, kind in converted if other is source}
+        entries = ", ".join(f"{name!r}: {kind.source}" for name, kind in kinds.items())
+        raise JobError(
             "the key of split may depend on CSV fields whose types were inferred, so rows would "
             "move to other parts if new data changed a type: give read infer_types=False to split "
-            f"by the strings, or declare types={{{entries}}}"
+            f"by the strings, or declare types={{{source.declared.entries()}{entries}}}"
         )
-        raise JobError(remedies.with_reminder(declared, message))
 
 
 def _with_folders(
@@ -257,5 +257,6 @@ def _with_folders(
             in_folders = (*types[source].in_folders, kind.name)
             types[source] = msgspec.structs.replace(types[source], in_folders=in_folders)
         elif kind.notation or kind.kind not in (INT.name, DATE.name, BOOL.name, UNKNOWN.name):
-            raise respelled_folder(kind.name, kind.kind, "`persist` has not kept its spelling")
+            change = "`persist` has not kept its spelling"
+            raise respelled_folder(kind.name, kind.kind, change, source.declared.entries())
     return types

@@ -76,7 +76,7 @@ def test_function_may_move_a_value_or_replace_it():
 
 @pytest.mark.slow
 def test_no_text_is_recorded_if_only_aggregates_reach_the_output(both_paths, monkeypatch):
-    monkeypatch.delattr(spellings.Spellings, "record")
+    monkeypatch.delattr(spellings.Spellings, "recording")
     totals = releases().map(typed).aggregate("ok", most=("version", "max")).sort("ok")
     totals.write("out.csv", **HERE)
     assert text_of("out.csv") == ["False,2.0", "True,1.1"]

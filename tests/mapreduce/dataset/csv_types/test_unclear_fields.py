@@ -227,12 +227,6 @@ def test_advised_nulls_change_no_other_field():
     }
 
 
-def test_advised_types_are_added_to_the_declared_ones():
-    save(["$9"])
-    with pytest.raises(JobError, match=r"keep your `types`, and give read types=\{'it'"):
-        Dataset.read("in.csv", types={"id": str}).max("it", **HERE)
-
-
 def test_misspelled_field_in_nulls_is_refused():
     save(["7"])
     with pytest.raises(JobError, match=r"'IT'.*differs only in case"):

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from datetime import date
+from decimal import Decimal
 
 import pyarrow
 import pytest
@@ -250,15 +251,31 @@ def test_final_zeros_matter_only_for_keys_and_within_one_file():
     assert Dataset.read("2.csv", "3.csv").count_by("price").count(**HERE) == 2
 
 
-@pytest.mark.parametrize(
-    ("types", "prepare"),
-    [
-        ({}, lambda rows: rows.count_by("version")),
-        ({}, lambda rows: rows.split([0.5, 0.5], key="version")[0]),
-        ({"day": date}, lambda rows: rows),
-    ],
-)
-def test_advice_keeps_the_declared_types(types, prepare):
-    write_columns("in.csv", id="12", version=["3.1", "3.10"], day=["03/04/2024"] * 2)
-    with pytest.raises(JobError, match=r"keep your (other )?`types`"):
-        prepare(Dataset.read("in.csv", types={"id": str} | types)).count(**HERE)
+# Remedies ----------------------------------------------------------------------------------------
+
+REFUSED = {
+    "key": ({}, lambda rows: rows.count_by("version").count(**HERE)),
+    "split": ({}, lambda rows: rows.split([0.5, 0.5], key="version")[0].count(**HERE)),
+    "two readings": ({"day": date}, lambda rows: rows.count(**HERE)),
+    "declared value": ({"fee": float}, lambda rows: rows.count(**HERE)),
+    "order": ({}, lambda rows: rows.max("fee", **HERE)),
+    "folder": ({}, lambda rows: rows.write("out", partition_by="version", overwrite=True, **HERE)),
+}
+
+
+@pytest.mark.parametrize(("types", "action"), REFUSED.values(), ids=REFUSED)
+def test_advice_keeps_the_declared_types(types, action):
+    days = ["03/04/2024"] * 2
+    write_columns("in.csv", id="12", version=["3.1", "3.10"], day=days, fee=["$9", "$10"])
+    remedies = advice(lambda: action(Dataset.read("in.csv", types={"id": Decimal} | types)))
+    assert {remedy["types"]["id"] for remedy in remedies} == {Decimal}
+    action(Dataset.read("in.csv", **remedies[0]))
+
+
+def test_advice_for_a_field_beyond_the_sample_keeps_the_declared_types(monkeypatch):
+    monkeypatch.setattr(csv_sample, "SAMPLE_BYTES", 20)
+    write("in.csv", "id,fee\n" + "1,7\n" * 20 + "1,7.5\n")
+    as_float, _ = advice(lambda: first_row(types={"id": str}))
+    assert as_float == {"types": {"id": str, "fee": float}}
+    with pytest.raises(JobError, match=r"types=\{\*\*your_types, 'fee': float\}"):
+        first_row(types={"id": lambda text: text})
