@@ -8,6 +8,7 @@ Inference turns a sample into a declaration of each field, which tasks apply lik
     field_choices    turns that choice into the `source_types` that a job stores
     conversion       the one converter; `declared_types` and `inferred_types` declare its fields
     unclear_fields   refuses to order the strings of a field without a certain type
+    copied_numbers   refuses a copy of such strings that would be misread
     spellings        restores the text of fields that are only copied
     remedies         writes the `types=` that error messages advise
 """

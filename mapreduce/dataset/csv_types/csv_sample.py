@@ -12,7 +12,7 @@ from dynamo.store import Store
 from mapreduce.data.codecs import archive_of
 from mapreduce.data.formats import Batch, ReadFormat, TableBatch
 from mapreduce.data.formats.delimited import item_tables
-from mapreduce.data.formats.delimited.rows import ReadRows
+from mapreduce.data.formats.delimited.rows import ReadRows, is_named_like_output
 from mapreduce.data.formats.ranges import Lookahead
 from mapreduce.data.formats.wanted import ItemBatch, Wanted
 from mapreduce.data.inputs.reader import files_of, open_reader
@@ -150,6 +150,7 @@ def _first_rows(
     """Read the rows that begin before the reader's limit, and one more row."""
     ahead = Lookahead(part, reader)
     separator = file_format.detect_separator(part, ahead)
+    is_output = part.is_output or is_named_like_output(part)
     wanted = Wanted(as_tables=as_tables, parses_tables=as_tables)
     for batch in file_format.read_wanted(part, ahead, wanted):
         count = batch.size
@@ -157,7 +158,7 @@ def _first_rows(
             positions = batch.keys() if isinstance(batch, TableBatch) else dict(batch.pairs)
             count = sum(position < reader.limit_bytes for position in positions)
         columns = _first_values(batch, min(count + 1, batch.size))
-        yield SampledRows(part.path, file_format, separator, part.is_output, columns)
+        yield SampledRows(part.path, file_format, separator, is_output, columns)
         if count < batch.size:
             return
 

@@ -2,7 +2,7 @@
 
 Spreadsheets that write decimal commas separate their fields with semicolons, and most programs that
 write tabs have decimal points. So a field that shows the usual mark of its delimiter settles the
-others. In a TSV file, a comma beside decimal points is more likely to separate a pair.
+others. In a TSV file, a comma may also separate a pair such as 120,135.
 
 Nothing is settled in a job's output, because its fields may come from different sources.
 """
@@ -29,10 +29,13 @@ class DecimalMarks:
     def settled(self, name: FieldName, values: FieldValues) -> Notation | None:
         """Return the notation that other fields show for the numbers of a field, if any."""
         usual = {";": ",", "\t": "."}.get("".join(self._delimiters))
-        if not usual or values.is_from_jobs:
+        if not usual or True in values.from_jobs:
             return None
-        if any(not marks[usual] or all(marks.values()) for marks in self._marks_by_file):
-            return None  # a file shows the other mark
+        # A stray decimal point, as in a coordinate, does not make the commas of a file doubtful.
+        allows_both = usual == "," and not values.has_sign(".")
+        for marks in self._marks_by_file:
+            if not marks[usual] or (all(marks.values()) and not allows_both):
+                return None
         if not any(marks[usual] - {name} for marks in self._marks_by_file):
             return None
         if usual == ",":
@@ -40,10 +43,13 @@ class DecimalMarks:
         return DECIMAL_POINT if values.has_sign(",") else PLAIN
 
     def may_be_pairs(self, values: FieldValues) -> bool:
-        """Return whether a field of numbers has commas, in files with tabs that show both marks."""
+        """Return whether the commas in a TSV field of numbers may separate pairs instead."""
         if self._delimiters != {"\t"} or not values.has_sign(","):
             return False
-        return all(any(marks[mark] for marks in self._marks_by_file) for mark in ".,")
+        if not all(map(DECIMAL_COMMA.accepts, values)):
+            return False  # as 1,005.25 and 1,000,000
+        has_points = any(marks["."] for marks in self._marks_by_file)
+        return has_points or any(map(_is_padded_unevenly, values.by_file.values()))
 
     @functools.cached_property
     def _marks_by_file(self) -> list[dict[str, set[FieldName]]]:
@@ -54,6 +60,12 @@ class DecimalMarks:
                 if mark := _mark_of(of_file.without(self._missing.of(name))):
                     shown[path][mark].add(name)
         return list(shown.values())
+
+
+def _is_padded_unevenly(values: FieldValues) -> bool:
+    """Return whether a file has both 10,20 and 9,2, which no program writes for one column."""
+    places = len(next(iter(values.matching(r",\d+0$")), "").partition(",")[2])
+    return bool(places and values.matching(rf",\d{{{places}}}$|^[^,]*$", is_wanted=False))
 
 
 def _mark_of(values: FieldValues) -> str:

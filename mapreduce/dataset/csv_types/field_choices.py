@@ -1,7 +1,6 @@
 """Turns the sampled values of a field into its `FieldType`, with a remedy if it is unclear."""
 
 import contextlib
-import dataclasses
 import heapq
 from collections.abc import Callable, Iterable
 from datetime import datetime
@@ -30,7 +29,6 @@ from mapreduce.errors import JobError
 
 MAX_DATES = 10_000
 """How many of a field's dates an advised conversion is tried on."""
-_DIGITS = str.maketrans("123456789", "111111111")
 
 
 def inferred(
@@ -46,15 +44,12 @@ def inferred(
     match choice:
         case Reading() if choice.is_number and decimal_marks.may_be_pairs(values):
             problem = (
-                "its commas may separate pairs, as other fields have decimal points: give read "
-                f"types={{{name!r}: float}} if it contains single numbers"
+                f"its commas may separate pairs: give read types={{{name!r}: float}} if it "
+                "contains single numbers"
             )
-            return FieldType(name, source_types.UNCLEAR_NUMBERS, problem=problem)
+            return FieldType(name, source_types.UNCLEAR_NUMBERS, problem=problem, doubts=".,")
         case Reading(kind, notation):
-            # An output might not show that the point in a copied 1.234 groups thousands.
-            may_be_misread = settled or kind.source == "int"
-            keeps_text = notation.name and not (may_be_misread and values.has_sign("."))
-            delimiters = "".join(sorted(values.delimiters)) if keeps_text else ""
+            delimiters = "".join(sorted(values.delimiters)) if notation.name else ""
             zone = _placeholder(_some(values), kind.parse) if kind is strict_types.ZONED else ""
             is_date = notation in notations.OF_DATES
             separator = min(values.first()).lstrip(" 0123456789")[0] if is_date else ""
@@ -64,12 +59,10 @@ def inferred(
         case Unclear(has_dates, missing_markers, reading):
             unclear = source_types.UNCLEAR_DATES if has_dates else source_types.UNCLEAR_NUMBERS
             problem = _problem(name, sampled, choice, missing)
-            field = FieldType(name, unclear, marks=missing_markers, problem=problem)
-            with_commas = dataclasses.replace(values.without(missing_markers), delimiters={","})
-            has_point = reading and reading.decimal_mark == "."
-            may_differ = values.delimiters != {","} and not has_point
-            differs = may_differ and isinstance(readings.infer(with_commas), Reading)
-            return msgspec.structs.replace(field, is_misread_with_commas=differs)
+            is_doubtful = not has_dates and values.matching(notations.EITHER_MARK)
+            known = reading.decimal_mark if reading else "." * (values.delimiters == {","})
+            doubts = ".,".replace(known, "") if is_doubtful else ""
+            return FieldType(name, unclear, marks=missing_markers, problem=problem, doubts=doubts)
     return FieldType(name, source_types.STRING)
 
 
@@ -172,5 +165,5 @@ def _problem(
 
 def _examples(texts: Iterable[str]) -> list[str]:
     """Return one string for each pattern of digits and other characters, the longest first."""
-    by_pattern = {text.translate(_DIGITS): text for text in sorted(set(texts))}
+    by_pattern = {notations.shape_of(text): text for text in sorted(set(texts))}
     return sorted(by_pattern.values(), key=lambda text: (-len(text), text))

@@ -55,6 +55,8 @@ class Inferred(Conversion):
     """The task's record of the text of the `remembered` fields."""
     placeholders: tuple[tuple[FieldName, str], ...] = ()
     """The fields whose time zone the sample has shown, each with its column type."""
+    ungrouped: tuple[FieldName, ...] = ()
+    """The fields whose text is copied to the output, where 1.234 must become 1234."""
     entries: str = ""
     """The user's `types`, for remedies; see `Typed.entries`."""
 
@@ -105,7 +107,10 @@ class Inferred(Conversion):
             kind = BY_NAME[self.types.get(name, UNKNOWN.name)]
             nulls = string_nulls if kind is UNKNOWN else other_nulls
             nulls = nulls.union(field_nulls.get(name, ()), [""] * (name in self.types))
-            notation = notations.BY_NAME[notation_names.get(name, "") if name in self.types else ""]
+            notation = notations.BY_NAME[notation_names.get(name, "")]
+            if name in self.ungrouped:
+                fields.append(Declaration(name, frozenset(), str, notations.ungrouping(notation)))
+            notation = notation if name in self.types else notations.PLAIN
             if nulls:
                 fields.append(
                     Declaration(
@@ -116,7 +121,7 @@ class Inferred(Conversion):
 
     def converter(self, field: Declaration) -> Converter:
         convert = field.converter()
-        if field.name not in self.types:
+        if field.name not in self.types or (field.parse is str and field.notation.name):
             return convert
         if field.name in self.in_folders:
             convert = functools.partial(_convert_folder, convert)

@@ -13,6 +13,8 @@ from typing import Any, NamedTuple
 
 THOUSANDS = re.compile(r" *-?[1-9]\d{0,2}\.\d{3} *", re.ASCII)
 """Matches a number such as 12.000, which means twelve thousand in much of Europe."""
+EITHER_MARK = r"^ *[-+]?[1-9]\d{0,2}[.,]\d{3} *$"
+"""The pattern of a number such as 1,759, whose value depends on the decimal mark."""
 TIME = (
     r"(?:(?P<gap>,? |T)(?P<hour>\d\d?):(?P<minute>[0-5]\d)(?P<second>:[0-5]\d(?:\.\d{1,6})?)?"
     r"(?P<half> ?[AaPp][Mm])?)?"
@@ -111,14 +113,25 @@ _DATE_PARTS = {
     MONTH_FIRST: ("month", "day", "year"),
     YEAR_FIRST: ("year", "month", "day"),
 }
+_TO_ONES = str.maketrans("23456789", "11111111")
 _LOCAL = re.compile(r"(?P<year>\d{4})-(?P<month>\d\d)-(?P<day>\d\d)(?P<time>[ :.\d]*)")
 """Matches a plain date or time without a zone, which no regional notation has."""
 
 
-def fits_both_marks(text: str) -> bool:
-    """Return whether a string such as 1,759 has two values, depending on the decimal mark."""
-    as_point = DECIMAL_POINT.to_plain(text)
-    return as_point is not None and DECIMAL_COMMA.to_plain(text) not in (None, as_point)
+def shape_of(text: str) -> str:
+    """Return a key that is equal for strings that differ only in their digits from 1 to 9."""
+    return text.translate(_TO_ONES)
+
+
+def ungrouping(notation: Notation) -> Notation:
+    """Return a rewriting that keeps a notation, but drops a group sign that fits `EITHER_MARK`.
+
+    >>> list(map(ungrouping(DECIMAL_COMMA).rewrite, ["1.234", "1,234", "1.234,5"]))
+    ['1234', '1,234', '1.234,5']
+    """
+    sign = notation.signs[0]
+    fits = re.compile(EITHER_MARK).match
+    return Notation(sign, lambda text: text.replace(sign, "") if fits(text) else text, sign)
 
 
 def spelled(value: object, notation: Notation, separator: str) -> object:

@@ -17,6 +17,7 @@ from mapreduce.dataset.csv_types.notations import (
     ANY_NUMBER,
     DECIMAL_COMMA,
     DECIMAL_POINT,
+    EITHER_MARK,
     NO_THOUSANDS,
     PLAIN,
     THOUSANDS,
@@ -31,8 +32,6 @@ NUMBERS_PER_ODD_CELL = 9
 """A field with fewer numbers or dates for each odd cell is an ordinary string field."""
 
 _MARK = re.compile(r"\D*|#DIV/0!")
-_SIGN = re.compile(r"[.,]\d")
-_WRITTEN_FLOAT = re.compile(r"-?\d+\.(?:0|\d*[1-9])")
 _ISO_DATE = re.compile(r" *\d{4}-\d\d?-\d")
 _MAY_BE_NUMBER = r"^(?:(?:[A-Z]{0,2}\$|[^A-Za-z])[^b-df-ln-oq-z]*$| *\d{4}-)"
 """A quick test that all numbers and dates pass, and most other strings fail."""
@@ -131,7 +130,9 @@ def _sorts_like_strings(values: FieldValues, reading: Reading | None) -> bool:
 
 def _only_reading(values: FieldValues, settled: Notation | None = None) -> Reading | None:
     """Return the narrowest reading of the values, unless there is none or they fit two."""
-    if settled and (reading := _in_notation(values, settled)):
+    if (settled := settled or _of_written_floats(values)) and (
+        reading := _in_notation(values, settled)
+    ):
         return reading
     if _is_ambiguous_beside_commas(values):
         return None
@@ -160,22 +161,30 @@ def _in_notation(values: FieldValues, notation: Notation) -> Reading | None:
 
 
 def _points_may_group(values: FieldValues) -> bool:
-    """Return whether the field is in a kind of file that European spreadsheets save.
+    """Return whether the field is in a kind of file that European spreadsheets save."""
+    return not values.delimiters.isdisjoint(";\t")
 
-    A job's output is such a file only if the job has copied text, instead of writing floats.
+
+def _of_written_floats(values: FieldValues) -> Notation | None:
+    """Return the notation of a field that a job has written, if all values are spelled like floats.
+
+    A pipeline writes no other numbers like that; see `copied_numbers`.
     """
-    if values.delimiters.isdisjoint(";\t"):
-        return False
-    return not (values.is_from_jobs and all(map(_WRITTEN_FLOAT.fullmatch, values)))
+    if values.from_jobs != {True} or not _points_may_group(values):
+        return None
+    for notation, mark in (PLAIN, "."), (DECIMAL_COMMA, ","):
+        is_float = re.compile(rf"-?\d+[{mark}](?:0|\d*[1-9])").fullmatch
+        if (mark == "." or values.delimiters == {";"}) and all(map(is_float, values)):
+            return notation
+    return None
 
 
 def _is_ambiguous_beside_commas(values: FieldValues) -> bool:
     """Return whether only files with commas show the notation, which proves nothing for others."""
     if "," not in values.delimiters or not _points_may_group(values):
         return False
-    signed = (text for file in values.regional_files() for text in file.matching(_SIGN.pattern))
-    fit_both = map(notations.fits_both_marks, signed)
-    return next(fit_both, False) and all(fit_both)
+    signed = [of_file.matching(r"[.,]\d") for of_file in values.regional_files()]
+    return any(signed) and not any(texts.matching(EITHER_MARK, is_wanted=False) for texts in signed)
 
 
 def _has_plain_file(values: FieldValues) -> bool:
@@ -204,6 +213,8 @@ def declared_notation(
 
     The values that the chosen notation refuses are left to the task, as bad rows.
     """
+    if values and (written := _of_written_floats(values)):
+        return written
     if not has_dates and _is_ambiguous_beside_commas(values):
         return None
     refused = {text for text in values.to_check(parse) if not parses(parse, text)}

@@ -26,8 +26,8 @@ class FieldValues:
     """The delimiters of the files that have the field."""
     by_file: dict[str, "FieldValues"] = field(default_factory=dict)
     """The values of each file, including the missing values."""
-    is_from_jobs: bool = False
-    """True if jobs have written all sampled files."""
+    from_jobs: set[bool] = field(default_factory=set)
+    """True for the files that a job has written, and False for any others."""
 
     def add(self, values: Any, path: str = "", delimiter: str = "") -> None:
         """Add a tuple or an Arrow array of a file's strings."""

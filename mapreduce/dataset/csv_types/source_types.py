@@ -57,8 +57,8 @@ class FieldType(msgspec.Struct, frozen=True, array_like=True):
     """For a regional date, the character between its parts."""
     equal_spellings: tuple[str, ...] = ()
     """For floats, two sampled strings such as 3.1 and 3.10, which may be different codes."""
-    is_misread_with_commas: bool = False
-    """For unclear numbers, True if their text would have other values in a file with commas."""
+    doubts: str = ""
+    """For unclear numbers, the decimal marks with which a copy of their text may be misread."""
 
     @property
     def is_converted(self) -> bool:

@@ -17,7 +17,7 @@ from mapreduce.data.formats.tabular import as_row
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.base.operations import Function, Items, KeepsRows, OnTables
 from mapreduce.dataset.csv_types import remedies
-from mapreduce.dataset.csv_types.notations import ANY_DATE, ANY_NUMBER, THOUSANDS, fits_both_marks
+from mapreduce.dataset.csv_types.notations import ANY_DATE, ANY_NUMBER, THOUSANDS
 from mapreduce.dataset.csv_types.strict_types import FLOAT
 from mapreduce.errors import JobError
 
@@ -91,13 +91,7 @@ class _Inspector:
         return {(suspect, "plain"), (suspect, "mark")} <= self._forms
 
 
-def _inspect_copy(text: str, suspects: Suspects) -> None:
-    if fits_both_marks(text):
-        event = f"{shown(text)} might have another value in a file with commas"
-        raise suspects[0].refusal(event, "to copy the text")
-
-
-def _fields_of(item: Any) -> Mapping[Any, Any]:
+def fields_of(item: Any) -> Mapping[Any, Any]:
     return dict(enumerate(item)) if type(item) is list else as_row(item)
 
 
@@ -113,8 +107,6 @@ class RefuseUnclear(KeepsRows):
     call: str
     suspects: Mapping[str | None, Suspects]
     """The suspects for each field. The name None stands for the item itself."""
-    writes_commas: bool = False
-    """True if the next operation instead writes the fields to a file with commas."""
 
     @property
     def on_tables(self) -> OnTables:
@@ -125,15 +117,15 @@ class RefuseUnclear(KeepsRows):
         return ALL if None in self.suspects else Wanted((), any_case=tuple(map(str, self.suspects)))
 
     def apply(self, items: Items, context: Context) -> Items:
-        inspect = _inspect_copy if self.writes_commas else _Inspector(self.call).inspect
+        inspect = _Inspector(self.call).inspect
         for item in items:
             for name, suspects in self.suspects.items():
-                for text in _strings_in(item if name is None else _fields_of(item).get(name)):
+                for text in _strings_in(item if name is None else fields_of(item).get(name)):
                     inspect(text, suspects)
             yield item
 
     def of_table(self, table: ItemTable) -> ItemTable:
-        inspect = _inspect_copy if self.writes_commas else _Inspector(self.call).inspect
+        inspect = _Inspector(self.call).inspect
         for name, column in table.row().items():
             if name in self.suspects and columnar.parsing.is_text(column):
                 for text in column.unique().drop_null().to_pylist():
@@ -165,7 +157,7 @@ class CheckedKey:
         return key
 
     def _suspects(self, text: str, item: Any) -> Suspects:
-        names = (name for name, value in _fields_of(item).items() if value is text)
+        names = (name for name, value in fields_of(item).items() if value is text)
         # Python shares short strings, so a clear field may have the very same object.
         of_fields = (self._by_field.get(name, self._others) for name in names)
         return min(of_fields, key=len, default=self._others)

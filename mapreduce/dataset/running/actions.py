@@ -103,8 +103,8 @@ def job_of(
     delimiter = writers.delimiter_of(written)
     to_write = copied_text.converting_late(guarded) if delimiter else guarded.last
     lineage = guarded.lineages.get(guarded.last, Lineage())
-    if delimiter == ",":
-        to_write = type_guards.with_comma_check(to_write, lineage)
+    if delimiter:
+        to_write = type_guards.with_copy_check(to_write, lineage, delimiter)
 
     def steps_to(node: Node, end: Operation, makes_files: bool) -> list[Step]:
         name = options["input_format"]

@@ -15,13 +15,13 @@ from mapreduce.data.formats.wanted import ONLY_NAMES, Wanted
 from mapreduce.dataset.base.operations import Call, Operation
 from mapreduce.dataset.csv_types import source_types
 from mapreduce.dataset.csv_types.conversion import FieldName
+from mapreduce.dataset.csv_types.copied_numbers import CheckCopies
 from mapreduce.dataset.csv_types.inferred_types import Inferred
-from mapreduce.dataset.csv_types.notations import DECIMAL_COMMA
+from mapreduce.dataset.csv_types.notations import BY_NAME, DECIMAL_COMMA, OF_NUMBERS
 from mapreduce.dataset.csv_types.planning.lineage import Lineage
 from mapreduce.dataset.csv_types.planning.type_guards import Guarded
 from mapreduce.dataset.csv_types.source_types import FieldType, SourceTypes
 from mapreduce.dataset.csv_types.spellings import MarkOwnStrings, Respell
-from mapreduce.dataset.csv_types.unclear_fields import RefuseUnclear
 from mapreduce.dataset.plan import pruning
 from mapreduce.dataset.plan.chains import Chain
 from mapreduce.dataset.plan.nodes import Apply, Join, Node, Shuffle, Source, Union, in_order
@@ -226,7 +226,15 @@ def _keep_in_chain(
         }
         is_restored = rows_are is not None and at < last_function
         remembered = [n for n in types if is_restored and is_copied(n, typed_after[last_function])]
-        operations[at] = replace(operation, types=types, remembered=tuple(remembered))
+        ungrouped = (
+            name
+            for name, notation in operation.notations
+            if BY_NAME[notation] in OF_NUMBERS and (name in remembered or name not in types)
+            if plan_version.current() >= 6 and not operation.is_late
+        )
+        operations[at] = replace(
+            operation, types=types, remembered=tuple(remembered), ungrouped=tuple(ungrouped)
+        )
         notations |= {
             name: notation for name, notation in operation.notations if name in remembered
         }
@@ -256,5 +264,5 @@ def _place_of_rows(operations: Sequence[Operation], at: int) -> _Place | None:
         return None
     if isinstance(operation, KeyBy | RandomKeys):
         return "values"
-    following = [op for op in operations[at + 1 :] if not isinstance(op, RefuseUnclear)]
+    following = [op for op in operations[at + 1 :] if not isinstance(op, CheckCopies)]
     return "output" if len(following) == 1 and isinstance(following[0], Rows) else "items"

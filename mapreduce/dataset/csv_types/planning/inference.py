@@ -178,15 +178,11 @@ class _Sample:
             self.recorded.update(*(part.recorded_columns for part in chosen))
             for path in all_paths:
                 self._add_path(path, input_format.of_file(path))
-        is_from_jobs = True
         for rows in csv_sample.sample(files, MemoryStore() if store is None else store):
             self._add_path(rows.path, rows.file_format)  # an archive has folders too
             for name, values in rows.columns.items():
                 self.in_files[name].add(values, rows.path, rows.separator)
-            is_from_jobs = is_from_jobs and rows.is_output
-        for values in self.in_files.values():
-            for part in values, *values.by_file.values():
-                part.is_from_jobs = is_from_jobs
+                self.in_files[name].from_jobs.add(rows.is_output)
 
     def _add_path(self, path: str, file_format: formats.ReadFormat) -> None:
         if not isinstance(file_format, ReadRows):

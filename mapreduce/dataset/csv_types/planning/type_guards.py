@@ -1,7 +1,7 @@
 """Keeps inferred CSV types from changing a result without an error.
 
 - An operation that orders or adds an unclear field is given a check of its keys.
-- Unclear numbers are not copied to a file with commas, in which they would seem clear.
+- Unclear numbers are not copied to a file in which they would seem clear.
 - Floats that may be codes, such as 3.1 and 3.10, can't be used as keys of groups or joins.
 - A keyed `split` is refused if its key depends on an inferred type.
 - A field that names partition folders must keep its spelling.
@@ -17,6 +17,7 @@ import msgspec
 from mapreduce.dataset.base.fields import Field, names_in
 from mapreduce.dataset.base.operations import Function, MakesKeys, Operation
 from mapreduce.dataset.csv_types import field_choices, remedies
+from mapreduce.dataset.csv_types.copied_numbers import CheckCopies
 from mapreduce.dataset.csv_types.inferred_types import respelled_folder
 from mapreduce.dataset.csv_types.planning.lineage import Column, Lineage, Origin, Origins
 from mapreduce.dataset.csv_types.source_types import (
@@ -141,14 +142,16 @@ def _with_checks(operation: Operation, lineage: Lineage) -> list[Operation]:
     return [operation]
 
 
-def with_comma_check(last: Node, lineage: Lineage) -> Node:
-    """Return the pipeline with the check that an output with commas needs, if any."""
+def with_copy_check(last: Node, lineage: Lineage, delimiter: str) -> Node:
+    """Return the pipeline with the check that its CSV or TSV output needs, if any."""
+    # Only among semicolons would the comma in 1,759 be taken for a decimal mark.
     suspects = {
-        name: tuple(map(_suspect_of, origins))
+        name: (_suspect_of(origin), doubts)
         for name, column in lineage.columns.items()
-        if (origins := [o for o in column.copied if o.type.is_misread_with_commas])
+        for origin in column.copied
+        if (doubts := origin.type.doubts if delimiter == ";" else origin.type.doubts.strip(","))
     }
-    return Apply((last,), (RefuseUnclear("write", suspects, True),)) if suspects else last
+    return Apply((last,), (CheckCopies(suspects, delimiter),)) if suspects else last
 
 
 def _is_function(key: Function | None) -> bool:

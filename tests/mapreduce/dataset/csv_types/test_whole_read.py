@@ -1,5 +1,6 @@
 """The rules that look beyond single values: at other fields, at proportions, and at spellings."""
 
+import shutil
 from collections import Counter
 from datetime import date
 from decimal import Decimal
@@ -36,11 +37,12 @@ def save(name, delimiter, cells):
     ("delimiter", "cells", "expected"),
     [
         (";", ["9,5", "1.500", "1,500"], [9.5, 1500, 1.5]),
-        ("\t", ["9.5", "1.500", "1,500"], [9.5, 1.5, 1500]),
+        ("\t", ["9.5", "1.500", "1,500"], [9.5, 1.5, "1,500"]),
         (";", ["9.5", "1.500", "1,500"], [9.5, "1.500", "1,500"]),
         ("\t", ["9,5", "1.500", "1,500"], [9.5, "1.500", "1,500"]),
         (",", ["9,5", "1.500", "1,500"], ["9,5", 1.5, 1500]),
-        (";", ["9,5", "9.5", "1.500"], [9.5, 9.5, "1.500"]),
+        (";", ["9,5", "9.5", "1.500", "1,500"], [9.5, 9.5, "1.500", 1.5]),
+        ("\t", ["9.5", "120,135", "1,005.25", "1,000,000"], [9.5, "120,135", 1005.25, 10**6]),
         ("\t", ["9.5", "10,20", "1,500", "1.500"], [9.5, "10,20", "1,500", "1.500"]),
         ("\t", ["1.1", "1.120,50", "1.500"], [1.1, "1.120,50", "1.500"]),
         ("\t", ["1.", "1.500"], [1.0, "1.500"]),
@@ -84,10 +86,10 @@ def test_number_that_fits_both_marks_is_not_copied_among_commas(both_paths, prep
         prepare(Dataset.read(save("in.csv", ";", ["1", cell]), **options)).write(output, **HERE)
         return first_row(output, infer_types=False)[1]
 
-    *conversions, as_text = advice(lambda: copy("refused.csv"), "in a file with commas")
+    *conversions, as_text = advice(lambda: copy("refused.csv"), "would be read back")
     assert float(copy("number.csv", **conversions[1])) in (1.759, 12_000)
     assert copy("text.csv", **as_text) == copy("text.tsv") == cell
-    Dataset.read("in.csv").map(lambda row: row | {"c1": 7}).write("replaced.csv", **HERE)
+    Dataset.read("in.csv").map(lambda row: row | {"c1": 1.759}).write("replaced.csv", **HERE)
 
 
 def test_check_of_a_copy_with_commas_does_not_change_the_text_of_other_fields():
@@ -101,13 +103,60 @@ def test_settled_thousands_are_not_read_back_as_fractions(both_paths, prepare):
     rows = Dataset.read(save("in.csv", ";", ["9,5", "1.234", "1,759"]))
     prepare(rows).write("out.csv", **SEMICOLONS, **HERE)
     assert text_of("out.csv")[0].endswith(";1234;1,759")
-    assert first_row("out.csv", **SEMICOLONS) == [9.5, 1234, "1,759"]
+    assert first_row("out.csv", **SEMICOLONS) == [9.5, 1234, 1.759]
 
 
-def test_thousands_are_read_back_without_the_millions_that_showed_their_notation():
-    towns = Dataset.read(write("in.csv", "id;people\n1;1.234\n2;1.234.567\n"))
-    towns.filter("id = 1").write("out.csv", **SEMICOLONS, **HERE)
-    assert first_row("out.csv") == [1, 1234]
+FIRST_ROW = {
+    "SQL": lambda rows: rows.filter("id = 1"),
+    "function": lambda rows: rows.filter(lambda row: row["id"] == 1),
+    "late function": lambda rows: rows.sort("id").filter(lambda row: row["id"] == 1),
+}
+
+
+@pytest.mark.max_cases(slow=6)
+@pytest.mark.parametrize("first", FIRST_ROW.values(), ids=FIRST_ROW)
+@pytest.mark.parametrize(
+    ("delimiter", "cells", "text", "value"),
+    [
+        (";", ["1.234", "1.234.567"], "1234", 1234),
+        (";", ["1.234", "9,5"], "1234", 1234),
+        (";", ["1,234", "9,5"], "1,234", 1.234),
+        (";", ["1,234", "1,005.25"], "1234", 1234),
+        ("\t", ["1.234", "9,5"], "1234", 1234),
+    ],
+)
+def test_number_is_read_back_without_the_values_that_showed_its_notation(
+    both_paths, first, delimiter, cells, text, value
+):
+    rows = Dataset.read(write_columns("in.csv", delimiter, id="12", it=cells))
+    first(rows).write("out.csv", format=f"csv:delimiter={delimiter}", **HERE)
+    assert text_of("out.csv") == [f"1{delimiter}{text}"]
+    assert first_row("out.csv") == first_row("out.csv", types={"it": float}) == [1, value]
+
+
+@pytest.mark.max_cases(slow=3)
+@pytest.mark.parametrize(
+    ("output", "cell"), [(SEMICOLONS, "12.345"), (SEMICOLONS, "12,345"), ({}, "12.345")]
+)
+def test_unclear_numbers_are_copied_unless_they_would_pass_for_floats(both_paths, output, cell):
+    rows = Dataset.read(write_columns("in.csv", ";", id="12", it=[cell, "950"]))
+    rows.write("all.tsv", **output, **HERE)
+    assert first_row("all.tsv", **output) == [1, cell]
+    with pytest.raises(JobError, match=rf"'{cell}' would be read back from the output as 12\.345"):
+        rows.filter("id = 1").write("first.tsv", **output, **HERE)
+
+
+def test_part_of_an_output_keeps_its_floats_without_the_folder():
+    prices = Dataset.read(write("in.csv", "id;price\n1;9,5\n"))
+    prices.with_columns({"rate": "id + 0.125::double"}).write("out", **SEMICOLONS, **HERE)
+    assert first_row(shutil.copy("out/part-00000.csv", ".")) == [1, 9.5, 1.125]
+
+
+@pytest.mark.parametrize(
+    ("cells", "expected"), [(["10,20", "9,2"], "10,20"), (["10,20", "9,25", "7"], 10.2)]
+)
+def test_commas_among_tabs_are_pairs_if_no_program_pads_numbers_so(both_paths, cells, expected):
+    assert first_row(write_columns("in.tsv", "\t", id="1" * len(cells), it=cells)) == [1, expected]
 
 
 def test_fields_of_an_output_do_not_settle_each_other():

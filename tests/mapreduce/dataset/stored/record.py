@@ -164,6 +164,7 @@ ACTIONS = {
         Dataset.read("nanoseconds.parquet").map(same).sort("at")
         Dataset.read("site")
         Dataset.read("site/[^_]*/*.txt")
+        Dataset.read("export.csv", columns=["stock"]).write("unclear", format="tsv", **HERE)
     """,
 }
 OF_EARLIER_RELEASES = {"Keys", "Schemas"}

@@ -1,0 +1,71 @@
+"""Refuses a copy of unclear numbers, such as 12.345, that would be read back as certain values.
+
+Their text is unclear only in its context. Among commas 12.345 is a fraction, and so it is in any
+output whose field has only values that a job could have written as floats.
+"""
+
+import itertools
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from mapreduce.api import Context
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.columnar.tables import ItemTable
+from mapreduce.data.formats.contract import shown
+from mapreduce.data.formats.wanted import Wanted
+from mapreduce.dataset.base.operations import Items, KeepsRows, OnTables, TypesAround
+from mapreduce.dataset.csv_types import notations, readings
+from mapreduce.dataset.csv_types.sampled import FieldValues
+from mapreduce.dataset.csv_types.unclear_fields import Suspect, fields_of
+
+
+@dataclass(frozen=True)
+class CheckCopies(KeepsRows):
+    """Infers the types of the unclear fields that a task has written, as a later `read` would."""
+
+    suspects: Mapping[Any, tuple[Suspect, str]]
+    """For each field, its origin and its `FieldType.doubts`."""
+    delimiter: str
+    on_tables = OnTables.PASSES
+
+    @property
+    def looks_at(self) -> Wanted:
+        return Wanted((), any_case=tuple(map(str, self.suspects)))
+
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        examples: dict[Any, dict[str, str]] = {name: {} for name in self.suspects}
+
+        def note(name: Any, values: Iterable[Any]) -> None:
+            examples[name].update((notations.shape_of(v), v) for v in values if type(v) is str)
+
+        def of_item(item: Any) -> Any:
+            for name in examples:
+                note(name, [fields_of(item).get(name)])
+            return item
+
+        def of_table(table: ItemTable) -> ItemTable:
+            row = table.row()
+            for name in examples.keys() & row.keys():
+                note(name, row[name].unique().to_pylist())
+            return table
+
+        if not isinstance(items, TableStream):
+            return itertools.chain(map(of_item, items), self._check(examples))
+        parts = items.map(of_table, lambda rows: map(of_item, rows)).parts
+        return TableStream(itertools.chain(parts, self._check(examples)), context)
+
+    def _check(self, examples: Mapping[Any, Mapping[str, str]]) -> Iterator[Any]:
+        """Yield nothing, or raise `JobError`. As a generator, this runs after the last item."""
+        for name, (suspect, doubts) in self.suspects.items():
+            texts = Counter(examples[name].values())
+            values = FieldValues(texts, delimiters={self.delimiter}, from_jobs={True})
+            values = values.matching(r"\d")  # the reader may take any other string for None
+            example = min(values.matching(r"[.,]\d"), default="")
+            reading = readings.infer(values) if example else None
+            if isinstance(reading, readings.Reading) and reading.decimal_mark in doubts:
+                value = reading.type.parse(reading.notation.rewrite(example))
+                event = f"{shown(example)} would be read back from the output as {value}"
+                raise suspect.refusal(event, "to copy the text")
+        yield from ()
