@@ -13,13 +13,7 @@ from mapreduce.columns.exact_columns import NO_TYPE, OTHERS, Columns
 from mapreduce.columns.placeholders import ANY_DATETIME, ANY_DECIMAL, GUESSES
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.wanted import ALL, Wanted
-from mapreduce.dataset.base.operations import (
-    Items,
-    OnTables,
-    TypesAround,
-    label_of,
-    shown_as_read,
-)
+from mapreduce.dataset.base.operations import Items, OnTables, TypesAround, label_of, shown_as_read
 from mapreduce.dataset.csv_types import notations, remedies
 from mapreduce.dataset.csv_types.conversion import MAX_COLUMNS, Conversion, Declaration
 from mapreduce.dataset.csv_types.missing_values import ByField, MissingValues

@@ -104,24 +104,22 @@ class Inferred(Conversion):
         notation_names = dict(self.notations)
         fields = []
         for name in names:
-            kind = BY_NAME[self.types.get(name, UNKNOWN.name)]
-            nulls = string_nulls if kind is UNKNOWN else other_nulls
-            nulls = nulls.union(field_nulls.get(name, ()), [""] * (name in self.types))
             notation = notations.BY_NAME[notation_names.get(name, "")]
             if name in self.ungrouped:
                 fields.append(Declaration(name, frozenset(), str, notations.ungrouping(notation)))
-            notation = notation if name in self.types else notations.PLAIN
-            if nulls:
-                fields.append(
-                    Declaration(
-                        name, nulls, kind.parse, notation, kind.grammar, keeps_values=self.is_late
-                    )
-                )
+            own_nulls = field_nulls.get(name, ())
+            if name in self.types:
+                kind = BY_NAME[self.types[name]]
+                nulls = (string_nulls if kind is UNKNOWN else other_nulls).union([""], own_nulls)
+                field = Declaration(name, nulls, kind.parse, notation, kind.grammar)
+                fields.append(field._replace(keeps_values=self.is_late))
+            elif string_nulls or own_nulls:
+                fields.append(Declaration(name, string_nulls.union(own_nulls)))
         return fields
 
     def converter(self, field: Declaration) -> Converter:
         convert = field.converter()
-        if field.name not in self.types or (field.parse is str and field.notation.name):
+        if field.name not in self.types or not field.nulls:  # the result is still text
             return convert
         if field.name in self.in_folders:
             convert = functools.partial(_convert_folder, convert)
@@ -135,6 +133,8 @@ class Inferred(Conversion):
         return convert
 
     def error(self, name: Any, row: Any, cause: Exception, context: Context) -> JobError:
+        if not isinstance(cause, ValueError):
+            raise cause  # the value is not at fault
         if isinstance(cause, _Respelled):
             return respelled_folder(name, self.types[name], str(cause), self.entries)
         text = str(row[name])

@@ -131,7 +131,7 @@ def ungrouping(notation: Notation) -> Notation:
     """
     sign = notation.signs[0]
     fits = re.compile(EITHER_MARK).match
-    return Notation(sign, lambda text: text.replace(sign, "") if fits(text) else text, sign)
+    return Notation(sign, lambda t: t.replace(sign, "") if sign in t and fits(t) else t, sign)
 
 
 def spelled(value: object, notation: Notation, separator: str) -> object:
