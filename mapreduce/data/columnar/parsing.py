@@ -83,6 +83,13 @@ def matching(texts: Column, pattern: str, is_wanted: bool) -> Column:
     return texts.filter(is_found if is_wanted else pyarrow.compute.invert(is_found))
 
 
+def translated(texts: Column, table: bytes) -> Column:
+    """Apply `bytes.translate` to a string column. The table may change only ASCII characters."""
+    validity, offsets, content = texts.buffers()
+    buffers = [validity, offsets, pyarrow.py_buffer(content.to_pybytes().translate(table))]
+    return pyarrow.Array.from_buffers(texts.type, len(texts), buffers, offset=texts.offset)
+
+
 def has_signs(texts: Column, signs: str) -> bool:
     """Return whether a column without nulls contains any of the characters `signs`."""
     content = strings.content(texts)
@@ -98,6 +105,13 @@ def rewritten(texts: Column, to_plain: Callable[[str], str | None], signs: str) 
     if None in plain:
         raise NeedsRows("a value differs in its notation from the other values of its field")
     return strings.of_texts(plain).take(encoded.indices)
+
+
+def without_sign(texts: Column, sign: str, pattern: str) -> Column:
+    """Remove the character `sign` from the strings in which a pattern is found."""
+    is_found = pyarrow.compute.match_substring_regex(texts, pattern)
+    remove = pyarrow.compute.replace_substring
+    return strings.replace(texts, is_found, lambda some: remove(some, sign, ""))
 
 
 def to_check(texts: Column, parser: Parser, grammar: str = "") -> Iterator[str]:

@@ -1,6 +1,7 @@
 """The converter, which applies a `Declaration` to each field of rows or tables."""
 
 import functools
+import re
 from collections.abc import Callable, Hashable
 from typing import Any, NamedTuple
 
@@ -11,7 +12,7 @@ from mapreduce.data.columnar.tables import Column, ItemTable, NeedsRows
 from mapreduce.data.formats.tabular import as_row
 from mapreduce.dataset.base.fields import near_miss, warn_of_near_misses
 from mapreduce.dataset.base.operations import Items, Operation, TypesAround, shown_as_read
-from mapreduce.dataset.csv_types.notations import PLAIN, Notation
+from mapreduce.dataset.csv_types.notations import EITHER_MARK, PLAIN, Notation
 from mapreduce.engine.usercode import current
 from mapreduce.errors import JobError
 
@@ -43,8 +44,13 @@ class Declaration(NamedTuple):
     """True if no row may lack the field."""
     keeps_values: bool = False
     """True if a value that is not a string has been converted already."""
+    group_sign: str = ""
+    """If set, the field remains text, and only loses this sign in numbers such as 1.234."""
 
     def converter(self) -> Converter:
+        if sign := self.group_sign:
+            fits = re.compile(EITHER_MARK).match
+            return lambda text: text.replace(sign, "") if text and fits(text) else text
         nulls = self.nulls
         parse = self.parse
         parse_in_notation = self.notation.parser(parse)
@@ -62,9 +68,11 @@ class Declaration(NamedTuple):
     def of_column(self, column: Column) -> tuple[Column, list[int]]:
         """Return the converted column, and the indexes of the values that could not be parsed."""
         if not columnar.parsing.is_text(column):
-            if self.keeps_values:
+            if self.keeps_values or self.group_sign:
                 return column, []
             return columnar.arrays.convert(self.name, column, self.converter()), []
+        if self.group_sign:
+            return columnar.parsing.without_sign(column, self.group_sign, EITHER_MARK), []
         strings = columnar.parsing.with_nulls(column, sorted(self.nulls))
         if self.notation is not PLAIN:
             strings = columnar.parsing.rewritten(

@@ -16,7 +16,8 @@ from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.base.operations import Items, KeepsRows, OnTables, TypesAround
-from mapreduce.dataset.csv_types import notations, readings
+from mapreduce.dataset.csv_types import readings
+from mapreduce.dataset.csv_types.notations import TO_SHAPE
 from mapreduce.dataset.csv_types.sampled import FieldValues
 from mapreduce.dataset.csv_types.unclear_fields import Suspect, fields_of
 
@@ -38,7 +39,7 @@ class CheckCopies(KeepsRows):
         examples: dict[Any, dict[str, str]] = {name: {} for name in self.suspects}
 
         def note(name: Any, values: Iterable[Any]) -> None:
-            examples[name].update((notations.shape_of(v), v) for v in values if type(v) is str)
+            examples[name].update((v.translate(TO_SHAPE), v) for v in values if type(v) is str)
 
         def of_item(item: Any) -> Any:
             for name in examples:

@@ -46,7 +46,7 @@ class DecimalMarks:
         """Return whether the commas in a TSV field of numbers may separate pairs instead."""
         if self._delimiters != {"\t"} or not values.has_sign(","):
             return False
-        if not all(map(DECIMAL_COMMA.accepts, values)):
+        if not values.fits(DECIMAL_COMMA):
             return False  # as 1,005.25 and 1,000,000
         has_points = any(marks["."] for marks in self._marks_by_file)
         return has_points or any(map(_is_padded_unevenly, values.by_file.values()))

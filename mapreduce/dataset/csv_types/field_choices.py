@@ -165,5 +165,5 @@ def _problem(
 
 def _examples(texts: Iterable[str]) -> list[str]:
     """Return one string for each pattern of digits and other characters, the longest first."""
-    by_pattern = {notations.shape_of(text): text for text in sorted(set(texts))}
+    by_pattern = {text.translate(notations.TO_SHAPE): text for text in sorted(set(texts))}
     return sorted(by_pattern.values(), key=lambda text: (-len(text), text))

@@ -106,7 +106,7 @@ class Inferred(Conversion):
         for name in names:
             notation = notations.BY_NAME[notation_names.get(name, "")]
             if name in self.ungrouped:
-                fields.append(Declaration(name, frozenset(), str, notations.ungrouping(notation)))
+                fields.append(Declaration(name, frozenset(), group_sign=notation.signs[0]))
             own_nulls = field_nulls.get(name, ())
             if name in self.types:
                 kind = BY_NAME[self.types[name]]
@@ -119,7 +119,7 @@ class Inferred(Conversion):
 
     def converter(self, field: Declaration) -> Converter:
         convert = field.converter()
-        if field.name not in self.types or not field.nulls:  # the result is still text
+        if field.name not in self.types or field.group_sign:
             return convert
         if field.name in self.in_folders:
             convert = functools.partial(_convert_folder, convert)

@@ -15,6 +15,8 @@ THOUSANDS = re.compile(r" *-?[1-9]\d{0,2}\.\d{3} *", re.ASCII)
 """Matches a number such as 12.000, which means twelve thousand in much of Europe."""
 EITHER_MARK = r"^ *[-+]?[1-9]\d{0,2}[.,]\d{3} *$"
 """The pattern of a number such as 1,759, whose value depends on the decimal mark."""
+TO_SHAPE = bytes.maketrans(b"23456789", b"11111111")
+"""Translates a string to its *shape*, which decides whether it is a number in some notation."""
 TIME = (
     r"(?:(?P<gap>,? |T)(?P<hour>\d\d?):(?P<minute>[0-5]\d)(?P<second>:[0-5]\d(?:\.\d{1,6})?)?"
     r"(?P<half> ?[AaPp][Mm])?)?"
@@ -113,25 +115,8 @@ _DATE_PARTS = {
     MONTH_FIRST: ("month", "day", "year"),
     YEAR_FIRST: ("year", "month", "day"),
 }
-_TO_ONES = str.maketrans("23456789", "11111111")
 _LOCAL = re.compile(r"(?P<year>\d{4})-(?P<month>\d\d)-(?P<day>\d\d)(?P<time>[ :.\d]*)")
 """Matches a plain date or time without a zone, which no regional notation has."""
-
-
-def shape_of(text: str) -> str:
-    """Return a key that is equal for strings that differ only in their digits from 1 to 9."""
-    return text.translate(_TO_ONES)
-
-
-def ungrouping(notation: Notation) -> Notation:
-    """Return a rewriting that keeps a notation, but drops a group sign that fits `EITHER_MARK`.
-
-    >>> list(map(ungrouping(DECIMAL_COMMA).rewrite, ["1.234", "1,234", "1.234,5"]))
-    ['1234', '1,234', '1.234,5']
-    """
-    sign = notation.signs[0]
-    fits = re.compile(EITHER_MARK).match
-    return Notation(sign, lambda t: t.replace(sign, "") if sign in t and fits(t) else t, sign)
 
 
 def spelled(value: object, notation: Notation, separator: str) -> object:

@@ -142,7 +142,7 @@ def _only_reading(values: FieldValues, settled: Notation | None = None) -> Readi
     if all(map(_IP_ADDRESS.fullmatch, values)):
         return None
     of_numbers = [DECIMAL_POINT] if values.delimiters == {","} else notations.OF_NUMBERS
-    fitting = [n for n in (*of_numbers, *notations.OF_DATES) if all(map(n.accepts, values))]
+    fitting = list(filter(values.fits, (*of_numbers, *notations.OF_DATES)))
     if len(fitting) != 1 or (fitting == [DECIMAL_COMMA] and _has_plain_file(values)):
         return None
     return _in_notation(values, fitting[0])
@@ -151,7 +151,10 @@ def _only_reading(values: FieldValues, settled: Notation | None = None) -> Readi
 def _in_notation(values: FieldValues, notation: Notation) -> Reading | None:
     """Return the narrowest type that reads all values in a notation."""
     for kind in IN_ORDER:
-        texts = values.to_check(kind.parse, kind.grammar) if notation is PLAIN else values
+        is_plain = notation is PLAIN
+        texts = (
+            values.to_check(kind.parse, kind.grammar) if is_plain else values.in_notation(notation)
+        )
         if all(kind.accepts(notation.to_plain(text) or "") for text in texts):
             reading = Reading(kind, notation)
             # Without a minus or a short fraction, a plus begins a phone number, as in +47.22334455.

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from mapreduce.data import columnar
+from mapreduce.dataset.csv_types.notations import OF_NUMBERS, TO_SHAPE, Notation
 
 FIRST_VALUES = 30
 """How many values are tried one by one. They rule out most types, which saves a whole pass."""
@@ -83,6 +84,16 @@ class FieldValues:
         yield from self.first()
         for array in self.arrays:
             yield from array.unique().to_pylist()
+
+    def in_notation(self, notation: Notation) -> Iterator[str]:
+        """Yield the strings that decide which type, if any, fits in a regional notation."""
+        if notation not in OF_NUMBERS:
+            return iter(self)
+        shapes = (columnar.parsing.translated(array, TO_SHAPE).unique() for array in self.arrays)
+        return itertools.chain(self.first(), map(str, itertools.chain.from_iterable(shapes)))
+
+    def fits(self, notation: Notation) -> bool:
+        return all(map(notation.accepts, self.in_notation(notation)))
 
     def to_check(self, parse: Callable[[str], Any], grammar: str = "") -> Iterator[str]:
         """Yield at least the strings that `parse` refuses. See `columnar.parsing.to_check`."""

@@ -251,6 +251,12 @@ def test_python_and_arrow_choose_the_same_reading(counts):
     assert readings.infer(in_arrow) == readings.infer(FieldValues(Counter(cells), delimiters={","}))
 
 
+@pytest.mark.parametrize(("last", "expected"), [("2.345", 7), ("2,5", 7.0), ("02,5", "7")])
+def test_last_sampled_value_decides_the_type_of_regional_numbers(both_paths, last, expected):
+    cells = ["7", *["1.234.567"] * 40, last]
+    assert repr(first_row(write_columns("in.csv", ";", id="1" * 42, it=cells))[1]) == repr(expected)
+
+
 @pytest.mark.max_cases(slow=4)
 @pytest.mark.parametrize(
     ("cells", "expected"),
