@@ -50,7 +50,7 @@ class Declaration(NamedTuple):
     def converter(self) -> Converter:
         if sign := self.group_sign:
             fits = re.compile(EITHER_MARK).match
-            return lambda text: text.replace(sign, "") if text and fits(text) else text
+            return lambda v: v.replace(sign, "") if type(v) is str and fits(v) else v
         nulls = self.nulls
         parse = self.parse
         parse_in_notation = self.notation.parser(parse)
@@ -74,10 +74,8 @@ class Declaration(NamedTuple):
         if self.group_sign:
             return columnar.parsing.without_sign(column, self.group_sign, EITHER_MARK), []
         strings = columnar.parsing.with_nulls(column, sorted(self.nulls))
-        if self.notation is not PLAIN:
-            strings = columnar.parsing.rewritten(
-                strings, self.notation.to_plain, self.notation.signs
-            )
+        if (notation := self.notation) is not PLAIN:
+            strings = columnar.parsing.rewritten(strings, notation.to_plain, notation.signs)
         if self.parse is not str:
             return columnar.parsing.parse(self.name, strings, self.parse, self.grammar)
         is_empty = strings.null_count == len(strings)  # SQL must not take these for strings

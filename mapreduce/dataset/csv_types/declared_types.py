@@ -159,7 +159,7 @@ class Typed(Conversion):
 
     def advice(self, name: Any, texts: Collection[str], nulls: Sequence[str] = ()) -> str:
         """Return the `types=` that would convert a field's regional strings, or ""."""
-        kind = self.types[name]
+        kind: Any = self.types[name]
         if kind in DATE_TYPES and all(map(notations.ANY_DATE.fullmatch, texts)):
             formulas = remedies.of_dates(texts, keeps_time=kind is datetime)
         elif kind in NUMBER_TYPES and all(map(notations.ANY_NUMBER.fullmatch, texts)):

@@ -5,6 +5,7 @@ import heapq
 from collections.abc import Callable, Iterable
 from datetime import datetime
 from decimal import Decimal
+from typing import Any
 
 import msgspec
 
@@ -88,7 +89,7 @@ def declared(
 ) -> FieldType:
     """Return the notation of a declared field. Raises `JobError` if its values fit two."""
     _, nulls, parse, *_ = typed.declaration(name)
-    kind = typed.types[name]
+    kind: Any = typed.types[name]
     has_dates = kind in DATE_TYPES
     if not (has_dates or kind in NUMBER_TYPES):
         return FieldType(name, source_types.DECLARED)

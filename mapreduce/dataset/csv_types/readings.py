@@ -130,9 +130,8 @@ def _sorts_like_strings(values: FieldValues, reading: Reading | None) -> bool:
 
 def _only_reading(values: FieldValues, settled: Notation | None = None) -> Reading | None:
     """Return the narrowest reading of the values, unless there is none or they fit two."""
-    if (settled := settled or _of_written_floats(values)) and (
-        reading := _in_notation(values, settled)
-    ):
+    settled = settled or _of_written_floats(values)
+    if settled and (reading := _in_notation(values, settled)):
         return reading
     if _is_ambiguous_beside_commas(values):
         return None
@@ -151,10 +150,7 @@ def _only_reading(values: FieldValues, settled: Notation | None = None) -> Readi
 def _in_notation(values: FieldValues, notation: Notation) -> Reading | None:
     """Return the narrowest type that reads all values in a notation."""
     for kind in IN_ORDER:
-        is_plain = notation is PLAIN
-        texts = (
-            values.to_check(kind.parse, kind.grammar) if is_plain else values.in_notation(notation)
-        )
+        texts = values.to_try(notation, kind)
         if all(kind.accepts(notation.to_plain(text) or "") for text in texts):
             reading = Reading(kind, notation)
             # Without a minus or a short fraction, a plus begins a phone number, as in +47.22334455.

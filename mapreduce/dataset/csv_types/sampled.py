@@ -8,7 +8,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from mapreduce.data import columnar
-from mapreduce.dataset.csv_types.notations import OF_NUMBERS, TO_SHAPE, Notation
+from mapreduce.dataset.csv_types.notations import OF_NUMBERS, PLAIN, TO_SHAPE, Notation
+from mapreduce.dataset.csv_types.strict_types import FLOAT, StrictType
 
 FIRST_VALUES = 30
 """How many values are tried one by one. They rule out most types, which saves a whole pass."""
@@ -85,15 +86,17 @@ class FieldValues:
         for array in self.arrays:
             yield from array.unique().to_pylist()
 
-    def in_notation(self, notation: Notation) -> Iterator[str]:
-        """Yield the strings that decide which type, if any, fits in a regional notation."""
+    def to_try(self, notation: Notation, kind: StrictType = FLOAT) -> Iterator[str]:
+        """Yield the strings that decide whether all values have a notation and a type."""
+        if notation is PLAIN:
+            return self.to_check(kind.parse, kind.grammar)
         if notation not in OF_NUMBERS:
             return iter(self)
         shapes = (columnar.parsing.translated(array, TO_SHAPE).unique() for array in self.arrays)
         return itertools.chain(self.first(), map(str, itertools.chain.from_iterable(shapes)))
 
     def fits(self, notation: Notation) -> bool:
-        return all(map(notation.accepts, self.in_notation(notation)))
+        return all(map(notation.accepts, self.to_try(notation)))
 
     def to_check(self, parse: Callable[[str], Any], grammar: str = "") -> Iterator[str]:
         """Yield at least the strings that `parse` refuses. See `columnar.parsing.to_check`."""
