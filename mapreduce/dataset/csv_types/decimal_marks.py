@@ -2,7 +2,7 @@
 
 Spreadsheets that write decimal commas separate their fields with semicolons, and most programs that
 write tabs have decimal points. So a field that shows the usual mark of its delimiter settles the
-others. In a TSV file, a comma may also separate a pair such as 120,135.
+others. In a TSV file, a comma may also separate a pair such as 10,20.
 
 Nothing is settled in a job's output, because its fields may come from different sources.
 """
@@ -46,8 +46,8 @@ class DecimalMarks:
         """Return whether the commas in a TSV field of numbers may separate pairs instead."""
         if self._delimiters != {"\t"} or not values.has_sign(","):
             return False
-        if not values.fits(DECIMAL_COMMA):
-            return False  # as 1,005.25 and 1,000,000
+        if values.fits(DECIMAL_POINT):
+            return False  # The commas group thousands, as in 1,500 and 1,005.25.
         has_points = any(marks["."] for marks in self._marks_by_file)
         return has_points or any(map(_is_padded_unevenly, values.by_file.values()))
 

@@ -32,6 +32,7 @@ NUMBERS_PER_ODD_CELL = 9
 """A field with fewer numbers or dates for each odd cell is an ordinary string field."""
 
 _MARK = re.compile(r"\D*|#DIV/0!")
+_WRITTEN_FLOAT = re.compile(r"-?\d+\.(?:0|\d*[1-9])")
 _ISO_DATE = re.compile(r" *\d{4}-\d\d?-\d")
 _MAY_BE_NUMBER = r"^(?:(?:[A-Z]{0,2}\$|[^A-Za-z])[^b-df-ln-oq-z]*$| *\d{4}-)"
 """A quick test that all numbers and dates pass, and most other strings fail."""
@@ -169,13 +170,8 @@ def _of_written_floats(values: FieldValues) -> Notation | None:
 
     A pipeline writes no other numbers like that; see `copied_numbers`.
     """
-    if values.from_jobs != {True} or not _points_may_group(values):
-        return None
-    for notation, mark in (PLAIN, "."), (DECIMAL_COMMA, ","):
-        is_float = re.compile(rf"-?\d+[{mark}](?:0|\d*[1-9])").fullmatch
-        if (mark == "." or values.delimiters == {";"}) and all(map(is_float, values)):
-            return notation
-    return None
+    is_written = values.from_jobs == {True} and _points_may_group(values)
+    return PLAIN if is_written and all(map(_WRITTEN_FLOAT.fullmatch, values)) else None
 
 
 def _is_ambiguous_beside_commas(values: FieldValues) -> bool:

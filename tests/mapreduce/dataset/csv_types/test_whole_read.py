@@ -37,12 +37,12 @@ def save(name, delimiter, cells):
     ("delimiter", "cells", "expected"),
     [
         (";", ["9,5", "1.500", "1,500"], [9.5, 1500, 1.5]),
-        ("\t", ["9.5", "1.500", "1,500"], [9.5, 1.5, "1,500"]),
+        ("\t", ["9.5", "1.500", "1,500"], [9.5, 1.5, 1500]),
         (";", ["9.5", "1.500", "1,500"], [9.5, "1.500", "1,500"]),
         ("\t", ["9,5", "1.500", "1,500"], [9.5, "1.500", "1,500"]),
         (",", ["9,5", "1.500", "1,500"], ["9,5", 1.5, 1500]),
         (";", ["9,5", "9.5", "1.500", "1,500"], [9.5, 9.5, "1.500", 1.5]),
-        ("\t", ["9.5", "120,135", "1,005.25", "1,000,000"], [9.5, "120,135", 1005.25, 10**6]),
+        ("\t", ["9.5", "120,13", "1,005.25", "1,000,000"], [9.5, "120,13", 1005.25, 10**6]),
         ("\t", ["9.5", "10,20", "1,500", "1.500"], [9.5, "10,20", "1,500", "1.500"]),
         ("\t", ["1.1", "1.120,50", "1.500"], [1.1, "1.120,50", "1.500"]),
         ("\t", ["1.", "1.500"], [1.0, "1.500"]),
@@ -103,7 +103,7 @@ def test_settled_thousands_are_not_read_back_as_fractions(both_paths, prepare):
     rows = Dataset.read(save("in.csv", ";", ["9,5", "1.234", "1,759"]))
     prepare(rows).write("out.csv", **SEMICOLONS, **HERE)
     assert text_of("out.csv")[0].endswith(";1234;1,759")
-    assert first_row("out.csv", **SEMICOLONS) == [9.5, 1234, 1.759]
+    assert first_row("out.csv", **SEMICOLONS) == [9.5, 1234, "1,759"]
 
 
 FIRST_ROW = {
@@ -120,7 +120,6 @@ FIRST_ROW = {
     [
         (";", ["1.234", "1.234.567"], "1234", 1234),
         (";", ["1.234", "9,5"], "1234", 1234),
-        (";", ["1,234", "9,5"], "1,234", 1.234),
         (";", ["1,234", "1,005.25"], "1234", 1234),
         ("\t", ["1.234", "9,5"], "1234", 1234),
     ],
@@ -135,15 +134,18 @@ def test_number_is_read_back_without_the_values_that_showed_its_notation(
 
 
 @pytest.mark.max_cases(slow=3)
-@pytest.mark.parametrize(
-    ("output", "cell"), [(SEMICOLONS, "12.345"), (SEMICOLONS, "12,345"), ({}, "12.345")]
-)
+@pytest.mark.parametrize(("output", "cell"), [(SEMICOLONS, "12.345"), ({}, "12.345")])
 def test_unclear_numbers_are_copied_unless_they_would_pass_for_floats(both_paths, output, cell):
     rows = Dataset.read(write_columns("in.csv", ";", id="12", it=[cell, "950"]))
     rows.write("all.tsv", **output, **HERE)
     assert first_row("all.tsv", **output) == [1, cell]
     with pytest.raises(JobError, match=rf"'{cell}' would be read back from the output as 12\.345"):
         rows.filter("id = 1").write("first.tsv", **output, **HERE)
+
+
+def test_unclear_commas_are_copied_among_semicolons_and_stay_unclear():
+    Dataset.read(save("in.csv", ";", ["1", "1,759"])).write("out.csv", **SEMICOLONS, **HERE)
+    assert first_row("out.csv") == [1, "1,759"]
 
 
 def test_part_of_an_output_keeps_its_floats_without_the_folder():
