@@ -204,7 +204,7 @@ class Pages:
         tombstones = 0
         for disk_key, stored in self._disk.outlines(first + start, first + stop):
             try:
-                versions = record.view(stored)
+                versions = () if record.is_surely_deleted(stored) else record.view(stored)
             except CorruptData:
                 self._gaps.add(partition)
                 self._replica.report_corrupt(key_of_copy(disk_key))

@@ -66,3 +66,22 @@ def test_malformed_record_with_a_valid_checksum_is_rejected() -> None:
     body = b"\x93\x01\x02\x03"
     with pytest.raises(CorruptData, match="wrong format"):
         record.decode(zlib.crc32(body).to_bytes(4, "big") + body)
+
+
+@given(st.builds(Copy, st.text(), SIBLINGS))
+def test_record_with_a_value_is_never_surely_deleted(copy: Copy) -> None:
+    assert not (record.is_surely_deleted(record.encode(copy)) and copy.siblings.values)
+
+
+@pytest.mark.parametrize("size", [0, 1, 200, 255, 256, 70_000])
+def test_value_that_ends_like_a_tombstone_is_not_surely_deleted(size: int) -> None:
+    version = Version(Dot("*", 1), b"\xc0" * size, 12.5)
+    assert not record.is_surely_deleted(record.of_siblings(Siblings({}, (version,))))
+
+
+def test_flipped_bit_does_not_make_a_value_look_deleted() -> None:
+    stored = record.of_siblings(Siblings({}, COPY.siblings.versions[:1]))
+    for bit in range(len(stored) * 8):
+        damaged = bytearray(stored)
+        damaged[bit // 8] ^= 1 << bit % 8
+        assert not record.is_surely_deleted(bytes(damaged))

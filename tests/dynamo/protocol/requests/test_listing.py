@@ -7,6 +7,7 @@ import msgspec
 import pytest
 
 from dynamo import files
+from dynamo.disk import record
 from dynamo.disk.contract import MemoryDisk
 from dynamo.files import listing
 from dynamo.files.manifest import Manifest
@@ -92,6 +93,18 @@ def test_tombstones_do_not_count_toward_the_listing_page_size():
     store.hold("/a/last", LIVE)
     assert list(store.list("/a/", limit=1)) == ["/a/last"]
     assert (store.counts["pages"], store.counts[OutlineCopies]) == (1, 0)
+
+
+def test_listing_skips_tombstones_without_decoding_them(monkeypatch):
+    store = Nodes()
+    for number in range(50):
+        store.hold(f"/a/{number}", DELETED)
+    store.hold("/a/last", LIVE)
+    view = record.view
+    decoded = []
+    monkeypatch.setattr(record, "view", lambda stored: decoded.append(stored) or view(stored))
+    assert list(store.list("/a/")) == ["/a/last"]
+    assert len(set(decoded)) == 1
 
 
 @pytest.mark.parametrize("tag", ["etag", "version"])
