@@ -18,6 +18,7 @@ from mapreduce import Dataset
 from mapreduce.data.dicts import dicts_of
 from mapreduce.data.formats.arrow import column_building, columns
 from mapreduce.data.once import Once
+from mapreduce.dataset.verbs.keying import OwnKeys
 from mapreduce.engine.shuffle import blocks
 from mapreduce.values import aggregates
 from mapreduce.values.snapshots import snapshot
@@ -154,6 +155,16 @@ def test_sort_keeps_duplicate_lines(reverse, tmp_path):
     expected = sorted((line for line in lines if line != "7"), reverse=reverse)
     assert ordered.collect(**INLINE) == expected
     assert ordered.limit(5).collect(**INLINE) == ordered.take(5, **INLINE) == expected[:5]
+
+
+@pytest.mark.slow
+def test_sort_sends_bytes_once_and_keeps_duplicates(tmp_path):
+    records = [random.Random(number % 150).randbytes(100) for number in range(200)]
+    path = tmp_path / "records"
+    path.write_bytes(b"".join(records))
+    ordered = Dataset.read(path, format="fixed:size=100").sort(reducers=3)
+    assert ordered.collect(**INLINE) == sorted(records)
+    assert list(OwnKeys("sort", None).apply(iter(records[:1]), None)) == [(records[0], None)]
 
 
 @pytest.mark.slow
