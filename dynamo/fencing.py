@@ -163,6 +163,9 @@ class FencedStore(Store):
     def _partition_owners(self) -> Sequence[tuple[str, ...]]:
         return self._store._partition_owners()
 
+    def _writes_zstd(self) -> bool:
+        return self._store._writes_zstd()
+
     def _short_of_space(self) -> frozenset[str]:
         return self._store._short_of_space()
 

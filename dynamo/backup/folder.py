@@ -104,10 +104,10 @@ class Folder:
         with self._as_damage(name):
             return format.decode_backup(name, self.read(name))
 
-    def add_backup(self, backup: Backup) -> None:
+    def add_backup(self, backup: Backup, version: int) -> None:
         """Finish a backup by writing its record. Its segments and extents must already exist."""
         self.sync(SEGMENTS, EXTENTS)
-        self.write(format.backup_name(backup.number), format.encode_backup(backup))
+        self.write(format.backup_name(backup.number), format.encode_backup(backup, version))
         self.sync(BACKUPS, "", "..")
 
     def segment(self, name: str) -> list[SavedKey]:

@@ -1,4 +1,4 @@
-"""The files of a backup, in version 2 of the format; docs/reference/backup-format.md describes it.
+"""The files of a backup, in version 3 of the format; docs/reference/backup-format.md describes it.
 
     backups/NUMBER.json     a `Backup`; it is written last
     segments/NAME           the `SavedKey` of each key in a range, with the contents of small files
@@ -21,8 +21,10 @@ from dynamo.errors import UNDECODABLE, CorruptData, RequestError
 from dynamo.files.manifest import Extent, Manifest
 from dynamo.files.paths import is_path
 
-VERSION = 2
-"""The version of the backup format. Version 1 only lacks support for large files with an index."""
+VERSION = 3
+"""The version of the backup format. Version 1 lacks large files with an index."""
+VERSION_WITHOUT_ZSTD = 2
+"""The version of a backup without zstd chunks, which earlier releases can restore."""
 BACKUPS = "backups"
 SEGMENTS = "segments"
 EXTENTS = "extents"
@@ -221,15 +223,15 @@ def backup_name(number: int) -> str:
     return f"{BACKUPS}/{number:06d}.json"
 
 
-def encode_backup(backup: Backup) -> bytes:
+def encode_backup(backup: Backup, version: int) -> bytes:
     text = msgspec.json.encode(backup)
     digest = checksum(backup_name(backup.number), text).hex()
-    return msgspec.json.encode(_Sealed(VERSION, digest, msgspec.Raw(text)))
+    return msgspec.json.encode(_Sealed(version, digest, msgspec.Raw(text)))
 
 
 def decode_backup(name: str, stored: bytes) -> Backup:
     try:
-        if (version := msgspec.json.decode(stored, type=_Version).format) not in (1, VERSION):
+        if not 1 <= (version := msgspec.json.decode(stored, type=_Version).format) <= VERSION:
             raise RequestError(
                 f"{name} has version {version} of the format of backups, and this release reads "
                 f"up to version {VERSION}; use the release that wrote it, or a later one"

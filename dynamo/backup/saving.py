@@ -122,8 +122,10 @@ def save(
         warnings=(*source.quorum.warnings, *(output.warning for output in incomplete)),
         disks=source.quorum.disks,
     )
+    # Ask only now, because the cluster may have switched during the backup.
+    version = format.VERSION if source.store._may_contain_zstd() else format.VERSION_WITHOUT_ZSTD
     confirm_lock()
-    folder.add_backup(backup)
+    folder.add_backup(backup, version)
     return Saved(backup, sum(written.values()))
 
 

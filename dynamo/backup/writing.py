@@ -19,7 +19,14 @@ from dynamo.backup.inspection import sections_in
 from dynamo.errors import BatchFailed, RequestError
 from dynamo.files import Progress, index
 from dynamo.files.catalog import calls, keys, leases, naming
-from dynamo.files.manifest import Extent, Manifest, chunk_key, compress_chunk
+from dynamo.files.manifest import (
+    Extent,
+    Manifest,
+    chunk_key,
+    compress_chunk,
+    decompress_chunk,
+    is_zstd,
+)
 from dynamo.files.routes import Routes
 from dynamo.files.writing import EXTENT_BYTES
 from dynamo.store import Reading, Store
@@ -73,8 +80,10 @@ class Writer:
             if keys.uploads_in(manifests.values()):
                 leases.take(self._store, lease)
                 stack.callback(leases.abandon, [lease])
-            self._store.multi_put(
-                {key: data for path in new for key, data in zip(new[path].chunk_keys, inline[path])}
+            small = [path for path in new if inline[path]]
+            self._put_chunks(
+                [extent for path in small for extent in new[path].extents],
+                [stored for path in small for stored in inline[path]],
             )
             pairs = [
                 pair
@@ -113,9 +122,19 @@ class Writer:
         )
 
     def _write_extent(self, saved: Extent, new: Extent) -> None:
-        chunks = self._folder.extent(format.extent_name(saved))
-        self._store.multi_put(dict(zip(new.chunk_keys, chunks, strict=True)))
+        self._put_chunks([new], self._folder.extent(format.extent_name(saved)))
         self._progress(saved.size_bytes)
+
+    def _put_chunks(self, extents: Iterable[Extent], saved: Iterable[bytes]) -> None:
+        """Store the extents' chunks, converted to LZ4 if the cluster has not switched to zstd."""
+        keeps_zstd = self._store._writes_zstd()
+        keyed = (pair for extent in extents for pair in extent.keyed_chunks if not pair[1].stored)
+        chunks = {}
+        for (key, chunk), stored in zip(keyed, saved, strict=True):
+            chunks[key] = stored
+            if is_zstd(stored, chunk.size_bytes) and not keeps_zstd:
+                chunks[key] = compress_chunk(decompress_chunk(stored, chunk.size_bytes))
+        self._store.multi_put(chunks)
 
     def _write_values(self, entries: Iterable[SavedKey]) -> None:
         """Write entries that are not files.

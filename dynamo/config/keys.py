@@ -274,6 +274,12 @@ CLUSTER_KEYS = (
     ),
     Key("engine", ENGINE, None, "leveldb or rocksdb; default: the one that wrote the node's data"),
     Key(
+        "compression",
+        one_of("lz4", "zstd"),
+        "lz4",
+        "lz4 or zstd, for files; once all nodes have zstd, it stays, and 0.9.0 is refused",
+    ),
+    Key(
         "reap_after_s",
         seconds_or_never,
         "3600",

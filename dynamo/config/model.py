@@ -189,6 +189,8 @@ class ClusterConfig:
     """The 99th percentile latency for applications that bulk work is throttled to keep; 0: off."""
     ui_key: Path | None = None
     """The dashboard's key file, or None for the key of the command that starts the dashboard."""
+    compression: str = "lz4"
+    """The codec for files' chunks. A cluster that has switched to zstd ignores this setting."""
 
     def node(self, name: str) -> NodeConfig:
         """Return the store node `name`, or raise `ConfigError`."""

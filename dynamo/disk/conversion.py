@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from dynamo.disk import record
-from dynamo.disk.contract import LARGE_BYTES, RECORD_KEYS, Disk, Write
+from dynamo.disk.contract import RECORD_KEYS, Disk, Write, is_large
 from dynamo.disk.engines import disk_class, engine_of
 from dynamo.disk.folder import (
     CONVERTING,
@@ -80,7 +80,7 @@ def _copy(old: Disk, new: Disk, copied: Callable[[int], object]) -> None:
     writes: list[Write] = []
     size_bytes = 0
     for key, value in old.scan(*ALL):
-        if key.startswith(RECORD_KEYS) and _is_damaged_file(value):
+        if key.startswith(RECORD_KEYS) and _is_damaged_file(key, value):
             raise CorruptData(f"the file of a large value is missing or damaged (key {key!r})")
         writes.append(Write(key, value))
         size_bytes += len(key) + len(value)
@@ -94,9 +94,9 @@ def _copy(old: Disk, new: Disk, copied: Callable[[int], object]) -> None:
     copied(size_bytes)
 
 
-def _is_damaged_file(value: bytes) -> bool:
+def _is_damaged_file(key: bytes, value: bytes) -> bool:
     """Return whether `value` was read from a missing or corrupt value file.
 
     The engines verify their own blocks, but only the record's checksum protects a value file.
     """
-    return not value or (len(value) >= LARGE_BYTES and record.siblings_in(value) is None)
+    return not value or (is_large(key, value) and record.siblings_in(value) is None)

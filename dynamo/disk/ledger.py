@@ -40,10 +40,11 @@ from dynamo.disk import record
 from dynamo.disk.contract import (
     COPIES,
     HINTS,
-    LARGE_BYTES,
     RECORD_KEYS,
+    ZSTD,
     Write,
     is_ephemeral_copy,
+    is_large,
     partition_of,
 )
 from dynamo.disk.readable import Scan, readable
@@ -63,7 +64,9 @@ It is worded as an error because earlier releases fail with it before they write
 expect a different string, or a number, under that key. They must be kept out because their
 collector would delete the chunks of files that have an index (`dynamo.files.index`).
 """
-KNOWN_FORMATS = (FORMAT.replace(b"5", b"2"), FORMAT)
+ZSTD_FORMAT = FORMAT.replace(b"5", b"6")
+"""The format marker that is committed together with the disk key `ZSTD`."""
+KNOWN_FORMATS = (FORMAT.replace(b"5", b"2"), FORMAT, ZSTD_FORMAT)
 """The format markers that this release opens. Formats 2 to 4 share one; format 1 has none."""
 
 ENTRIES_BYTES = 64
@@ -117,7 +120,7 @@ class Ledger:
         self.is_recounted = recount
         self.has_format = False
         with suppress(CorruptData):
-            self.has_format = get(FORMAT_KEY) == FORMAT
+            self.has_format = get(FORMAT_KEY) in (FORMAT, ZSTD_FORMAT)
         orphans = [*files.numbers(self.totals.next_file)] if self.is_stored else self._rebuild()
         self.files_of_lost_records: list[int] = []
         """The unreferenced files after a recount. They may be the last copies, so they are kept."""
@@ -215,6 +218,7 @@ class Ledger:
                 records[write.key] = write.value
             else:
                 change.writes.append(write)
+                change.requires_zstd |= write.key == ZSTD
         for key, value in records.items():
             change.replace(key, value)
         return change
@@ -232,7 +236,7 @@ class Ledger:
             for number, (key, stored) in enumerate(self._records(totals.counted_to)):
                 if number == SLICE_RECORDS or size_bytes >= SLICE_BYTES:
                     return change
-                if move and len(stored) >= LARGE_BYTES and record.siblings_in(stored):
+                if move and is_large(key, stored) and record.siblings_in(stored):
                     change.replace(key, stored)
                 totals.counted_to = key + b"\x00"
                 change.count(key, _size(key, stored))
@@ -273,6 +277,7 @@ class Change:
         self._ephemeral: dict[int, bytes] = {}
         """The disk key of each new ephemeral value file, by number. These files need no fsync."""
         self.writes: list[Write] = []
+        self.requires_zstd = False
         self.files: dict[int, bytes] = {}
         """The contents of the new value files, by file number."""
         self.released: list[int] = []
@@ -303,8 +308,8 @@ class Change:
         sizes = self.sizes
         accounts = []
         is_first = not ledger.is_stored and self.changes_ledger
-        if not ledger.has_format:
-            accounts.append(Write(FORMAT_KEY, FORMAT))
+        if self.requires_zstd or not ledger.has_format:
+            accounts.append(Write(FORMAT_KEY, ZSTD_FORMAT if self.requires_zstd else FORMAT))
         if is_first:
             sizes = ledger.sizes | sizes
         if is_first or self.totals != ledger.totals:
@@ -334,7 +339,7 @@ class Change:
             self._release(key, old, reference)
         if value is not None:
             self.count(key, len(key) + len(value))
-            if len(value) >= LARGE_BYTES or value.startswith(MARK):
+            if is_large(key, value) or value.startswith(MARK):
                 new = self._new_file(value)
                 # Only a new key may skip the fsync, because a replaced record may be durable.
                 if is_new and is_ephemeral_copy(key, new.outline):

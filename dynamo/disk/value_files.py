@@ -24,6 +24,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from dynamo import foreign
+from dynamo.disk.contract import LARGE_BYTES
 from dynamo.disk.unreadable import raise_if_transient
 from dynamo.system import lookup
 from dynamo.system.atomic import sync_folder
@@ -110,6 +111,10 @@ class ValueFiles:
                 file.write(record)
                 file.flush()
             if self._fsync and sync:
+                for file in files:
+                    if file.tell() < LARGE_BYTES and hasattr(os, "posix_fadvise"):
+                        # Linux then writes the small files together, instead of one per fsync.
+                        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
                 for file in files:
                     os.fsync(file.fileno())
 

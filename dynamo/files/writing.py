@@ -272,7 +272,8 @@ class Writer(AbstractContextManager["Writer"]):
             self._in_flight.append((self._threads.submit(self._store_window, window), window))
 
     def _store_window(self, window: dict[str, bytes]) -> int:
-        stored = {key: compress_chunk(data) for key, data in window.items()}
+        zstd = self._store._writes_zstd()
+        stored = {key: compress_chunk(data, zstd=zstd) for key, data in window.items()}
         self._store.multi_put(stored, durable=self._durable)
         return sum(len(data) for key, data in window.items() if key not in self._sections)
 

@@ -71,6 +71,8 @@ class Settings:
 
     Bulk work is throttled to meet the target. 0 turns throttling off.
     """
+    compression: str = "lz4"
+    """The setting in this node's cluster.ini; see `dynamo.protocol.cluster.zstd_switch`."""
     reserved_keys: frozenset[str] = frozenset()
     """Keys that may use a full disk's reserved space, because operators need them to recover.
 

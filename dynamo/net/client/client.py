@@ -52,6 +52,7 @@ from dynamo.protocol.messages import (
     Get,
     GetReply,
     GetRing,
+    GetRingReply,
     Item,
     KeyRequest,
     ListKeys,
@@ -63,6 +64,7 @@ from dynamo.protocol.messages import (
     PutReply,
     Request,
     RoundReply,
+    ZstdStage,
     repeated,
 )
 from dynamo.store import Dropped, Neighbourhood, Reading, Scanned, Sightings, Store, Written
@@ -428,6 +430,14 @@ class Client(Store):
     def _neighbourhood(self) -> Neighbourhood:
         self._known_ring("locate", "", None)  # the nodes' hosts arrive with the ring
         return self._router.neighbourhood()
+
+    def _writes_zstd(self) -> bool:
+        self._known_ring("put", "", None)  # the nodes' stage arrives with the ring
+        return self._router.writes_zstd
+
+    def _may_contain_zstd(self) -> bool:
+        reply = self._ask("locate", "", GetRing(next(self._ids)), None)
+        return cast(GetRingReply, reply).zstd >= ZstdStage.REQUIRED
 
     def _short_of_space(self) -> frozenset[str]:
         members = self._hub.call(self._router.reachable_members)

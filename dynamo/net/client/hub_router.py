@@ -15,6 +15,7 @@ from dynamo.net.client.router import TICK_S, Router
 from dynamo.net.transport.connection import KeyRefused
 from dynamo.net.transport.sockets import SocketContext
 from dynamo.net.transport.supervision import supervised
+from dynamo.protocol.messages import ZstdStage
 from dynamo.store import Neighbourhood
 
 FIRST_BATCH_ID = 1 << 62
@@ -62,6 +63,10 @@ class HubRouter(Router):
         """The round-trip time to the most distant node in use. Thread-safe."""
         links = self._ring_refresh.links.copy()
         return max([link.round_trip_s for link in links.values()], default=0.0)
+
+    @property
+    def writes_zstd(self) -> bool:
+        return self._ring_refresh.zstd is ZstdStage.WRITTEN
 
     def neighbourhood(self) -> Neighbourhood:
         """Return the members that are near, and those that are down. Thread-safe."""

@@ -26,7 +26,7 @@ from dynamo.net.transport.link import Link, OnLost, OnReplies, Prepare
 from dynamo.net.transport.probe import ask
 from dynamo.net.transport.sockets import SocketContext
 from dynamo.net.transport.supervision import supervised
-from dynamo.protocol.messages import Envelope, GetRing, GetRingReply, Message
+from dynamo.protocol.messages import Envelope, GetRing, GetRingReply, Message, ZstdStage
 from dynamo.values.ring import Ring
 
 REFRESH_S = 3.0
@@ -79,6 +79,8 @@ class RingRefresh:
         self._context = context
         self.r = 0
         """The cluster's read quorum, once the ring is known."""
+        self.zstd = ZstdStage.OFF
+        """The stage of the node that last sent the ring."""
         self.known: tuple[Ring, int] | None = None
         """The ring and the number of replicas (N); None until the first node has answered."""
         self.refused: KeyRefused | Incompatible | None = None
@@ -219,6 +221,7 @@ class RingRefresh:
         addresses = {node: self._routes.get((node, at), at) for node, at in reply.addresses.items()}
         changed = self._relink(addresses) or self.known != (ring, reply.n)
         self.r = reply.r
+        self.zstd = reply.zstd
         hosts = {node: host_of(address) for node, address in reply.addresses.items()}
         self.near = frozenset(n for n in hosts if hosts[n] == hosts.get(self._prefer or ""))
         self.known = (ring, reply.n)  # last, because other threads then use the fields above

@@ -45,6 +45,7 @@ from dynamo.protocol.messages import (
     Message,
     Put,
     PutReply,
+    ZstdStage,
 )
 from dynamo.protocol.node import Node
 from dynamo.protocol.overtaken import OvertakenPut
@@ -208,7 +209,12 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
     access = access_control(shared(), lambda: loop.read([users.KEY], 0, 0)[users.KEY])
     witness = Witness(PATIENCE * lease_s(config))
     service = NodeService(loop, witness, disk_identity, config.timeout_s)
-    rpc = Server(service, wire.REFUSED_BYTES + (1 << 20), access=access)
+    rpc = Server(
+        service,
+        wire.REFUSED_BYTES + (1 << 20),
+        access=access,
+        requires_zstd=lambda: loop.node.view.zstd >= ZstdStage.REQUIRED,
+    )
     _with_retries(lambda: _listen(rpc, name, node.listen or node.address))
     _set_identity(config, loop)
     calls = gevent.spawn(rpc.run)
@@ -314,6 +320,7 @@ def _load_node(config: ClusterConfig, name: str, disk: LocalDisk, read_only: str
             timeout_s=config.timeout_s,
             reap_after_s=config.reap_after_s,
             latency_target_s=config.latency_target_ms / 1000,
+            compression=config.compression,
             reserved_keys=frozenset({users.KEY, folders.RULES, folders.SIZES}),
             summarize=summarize,
         ),

@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from dynamo.protocol.messages import ZstdStage
 from dynamo.protocol.node import Node
 from dynamo.protocol.replica.bootstrap import Bootstrap
 from dynamo.values.cluster import Phase, RingState
@@ -59,6 +60,7 @@ class StateLog:
         self._ring_state: RingState | None = None
         self._is_member = True
         self._misconfigured = ""
+        self._zstd = ZstdStage.OFF
         self._corruption: dict[str, Episode] = {}
         """The current episode of corruption repairs, if any, under the key "repair"."""
         self._repaired = self._dropped = 0
@@ -151,6 +153,9 @@ class StateLog:
         if node.misconfigured != self._misconfigured:
             self._misconfigured = node.misconfigured
             self._log(logging.WARNING, node.misconfigured)
+        if node.view.zstd != self._zstd:
+            self._zstd = node.view.zstd
+            self._log(logging.INFO, f"zstd is {self._zstd.name.lower()}")
 
     def _check_own_membership(self, ring: RingState) -> None:
         is_member = self._name in ring.members

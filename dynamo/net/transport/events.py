@@ -35,6 +35,8 @@ class Header(msgspec.Struct):
     """The sender's version. If a server's answers lack this field, its `status` has the version."""
     protocols: dict[str, int] = {}
     """In a call: the protocol versions that the server must match; see `dynamo.release`."""
+    reads_zstd: bool = False
+    """In a call: whether the caller can read chunks that are compressed with zstd."""
 
 
 class Event(msgspec.Struct, array_like=True):

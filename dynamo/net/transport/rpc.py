@@ -8,7 +8,7 @@ standard clients abandon every call that takes longer than 15 s.
 
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -45,7 +45,8 @@ class Server(zerorpc.Server):  # type: ignore[misc]
 
     A call over `limit_bytes` is refused with `TooLarge`, without being decoded. Above twice that
     size the caller gets no answer. At most `calls_at_once` calls run at the same time. Calls that
-    are meant for another cluster, or require other protocol versions, are refused.
+    are meant for another cluster, or require other protocol versions, are refused. While
+    `requires_zstd()` is true, so are calls that name a protocol but don't announce zstd.
     """
 
     def __init__(
@@ -57,6 +58,7 @@ class Server(zerorpc.Server):  # type: ignore[misc]
         waiting: int = WAITING,
         context: SocketContext | None = None,
         access: AccessControl | None = None,
+        requires_zstd: Callable[[], bool] = bool,
     ) -> None:
         super().__init__(
             service, context=context or shared(), pool_size=calls_at_once, heartbeat=None
@@ -66,6 +68,7 @@ class Server(zerorpc.Server):  # type: ignore[misc]
         self._socket = self._events._socket
         self._limit_bytes = limit_bytes
         self._access = access
+        self._requires_zstd = requires_zstd
         self._running: set[tuple[bytes, bytes]] = set()
         """Running calls: (caller, call id)."""
         self._reading: set[gevent.Greenlet] = set()
@@ -188,6 +191,8 @@ class Server(zerorpc.Server):  # type: ignore[misc]
         try:
             identity.check(self._context.cluster, event.header.cluster)
             identity.check_release(event.header.release, event.header.protocols)
+            if not event.header.reads_zstd and event.header.protocols and self._requires_zstd():
+                raise identity.without_zstd(event.header.release)
             result = self(event.name, *self._args_of(event))
             self._reply(route, id, "OK", (result,), event.header.part_bytes)
         except Exception:

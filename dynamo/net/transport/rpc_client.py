@@ -102,6 +102,7 @@ class Client:
             "part_bytes": part_bytes,
             "release": release.VERSION,
             "protocols": release.numbers(protocols),
+            "reads_zstd": True,
         }
         message = events.encode(header, method, args)
         limit_s = timeout or self._timeout_s

@@ -39,6 +39,7 @@ from dynamo.disk import record
 from dynamo.disk.contract import CLUSTER
 from dynamo.disk.write_batch import WriteBatch
 from dynamo.errors import UNDECODABLE, CorruptData
+from dynamo.protocol.cluster.zstd_switch import ZstdSwitch
 from dynamo.protocol.component import NodeContext, Requester
 from dynamo.protocol.messages import (
     ClearPlan,
@@ -119,6 +120,7 @@ class Gossiper(Requester):
         self._has_old_copies = has_old_copies
         self._endangers_replicas = endangers_replicas
         self._silent = silent
+        self._zstd = ZstdSwitch(node)
         self.has_refused = False
         """True once this node has refused to serve from its outdated disk. It then must stop."""
         self._renews_at = -math.inf
@@ -244,11 +246,14 @@ class Gossiper(Requester):
         interval_s = self._interval_s if self._has_heard_peer else self._settings.resend_s
         self._schedule_round(now + interval_s)
         digest = self._current_digest()
+        peers = self._random_peers(1 if self._has_heard_peer else FANOUT)
+        if self.settled and self._zstd.begin_poll():
+            peers = self._members.others
         sent = []
-        for peer in self._random_peers(1 if self._has_heard_peer else FANOUT):
+        for peer in peers:
             id = self._next_id()
             self._asked = range(self._asked.start if self._asked else id, id + 1)
-            sent.append(Envelope(self._view.me, peer, Gossip(id, digest)))
+            sent.append(Envelope(self._view.me, peer, Gossip(id, digest, self._view.zstd)))
         return sent
 
     def _ask_returned_members(self, now: float) -> None:
@@ -287,8 +292,10 @@ class Gossiper(Requester):
 
     def _on_gossip(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         message: Gossip = envelope.message  # type: ignore[assignment]
-        same = message.digest == self._current_digest()
-        return [envelope.reply(GossipReply(message.id, None if same else self._view.cluster))]
+        if envelope.sender in self._view.members:
+            self._zstd.adopt(message.zstd)
+        cluster = None if message.digest == self._current_digest() else self._view.cluster
+        return [envelope.reply(GossipReply(message.id, cluster, self._view.zstd))]
 
     def on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         """Merge the state of a member that was asked for it. Replies to rumours are ignored."""
@@ -311,6 +318,8 @@ class Gossiper(Requester):
             # In a new cluster (epoch 0) the other members don't know more than this node.
             self._has_heard_peer = True
             self._settle(now)
+        if self._zstd.on_answer(envelope.sender, message.zstd):
+            self._schedule_round(now)
         return sent
 
     def _on_rumour(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
@@ -428,7 +437,7 @@ class Gossiper(Requester):
         """Start serving requests, assuming that no reachable member has a newer cluster state."""
         self.settled = True
         if self._has_heard_peer:
-            self._next_round = now + self._interval_s
+            self._next_round = now if self._zstd.is_polling else now + self._interval_s
         self._update(self._view.cluster)
         self._rumours_at = now
 

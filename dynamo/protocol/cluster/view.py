@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterable
 from itertools import chain
 
+from dynamo.protocol.messages import ZstdStage
 from dynamo.values.cluster import ClusterState, RingState
 from dynamo.values.ring import Placement, Ring
 
@@ -20,6 +21,7 @@ class View:
         self.partitions = len(cluster.ring_state.owners)
         """Number of partitions; it never changes."""
         self.cluster = cluster
+        self.zstd = ZstdStage.OFF
         self._addresses: dict[str, str] | None = None
         """The cache of `addresses`, filled lazily because entries change often during startup."""
         self._apply(cluster.ring_state)

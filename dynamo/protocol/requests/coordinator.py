@@ -312,7 +312,15 @@ class Coordinator(Requester):
         me = self._view.me
         flags = {"can_drop": True, "has_application": self._admission.latency_s > 0}
         reply = GetRingReply(
-            id, ring.owners, ring.epoch, addresses, *numbers, ring.lists, me, **flags
+            id,
+            ring.owners,
+            ring.epoch,
+            addresses,
+            *numbers,
+            ring.lists,
+            me,
+            **flags,
+            zstd=self._view.zstd,
         )
         return envelope.reply(reply)
 

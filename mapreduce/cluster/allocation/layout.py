@@ -73,14 +73,16 @@ class ServerLayout:
     def worker_of(self, rank: int) -> str:
         return f"{self.hosts[rank].partition('.')[0][:40]}-{rank}"
 
-    def config(self, cards: Sequence[Card], cache_mb: int | None) -> str:
+    def config(self, cards: Sequence[Card], cache_mb: int | None, *, is_new: bool) -> str:
         """Return the text of cluster.ini, without the workers.
 
         `cache_mb` is None if the data ends with the allocation, in which case fsync is disabled.
+        Only a store that `is_new` switches to zstd, because a preserved one may be from 0.9.0.
         """
         partitions = max(64, 4 << len(self.ranks).bit_length())
         text = f"[cluster]\nkeys = keys\ndata = {cards[0].data}\n"
         text += f"replicas = 1\npartitions = {partitions}\n"
+        text += "compression = zstd\n" if is_new else ""
         text += "fsync = no\n" if cache_mb is None else f"cache_mb = {cache_mb}\n"
         text += f"[master {MASTER}]\naddress = {cards[0].addresses[MASTER]}\nhost = n0\n"
         # A node stores its `host` setting, which therefore must not change between allocations.

@@ -88,11 +88,13 @@ class Member:
             )
         if kept:
             self._stack.enter_context(kept.locked())
-        layout = ServerLayout(shares, kept.node_count() if kept else 0)
+        kept_nodes = kept.node_count() if kept else 0
+        layout = ServerLayout(shares, kept_nodes)
         meeting.post("stages", "layout", len(layout.ranks))
         ip = slurm.own_ip(layout.hosts, interface)
         cards = self._gather("cards", self._card(layout, ip))
-        config = layout.config([Card(*card) for card in cards], kept.cache_mb() if kept else None)
+        cache_mb = kept.cache_mb() if kept else None
+        config = layout.config([Card(*card) for card in cards], cache_mb, is_new=not kept_nodes)
         meeting.config.write_text(config)
         cluster_keys.create(meeting.key.parent, "dynamo")
         if kept:

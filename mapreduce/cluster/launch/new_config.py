@@ -33,13 +33,15 @@ HEADER = """\
 # `mapreduce up` starts these servers, `mapreduce down` stops them.
 # `mapreduce init --settings` lists all settings, with their defaults.
 """
-KEYS = f"""
+CLUSTER = """
 [cluster]
+compression = zstd
+"""
+KEYS = f"""\
 # Servers serve only those who have a key. `mapreduce keys add NAME` makes one for another user.
 {cluster_keys.SETTING}
 """
-TRUSTED = """
-[cluster]
+TRUSTED = """\
 # These servers have no keys: everyone who reaches them can read and change all data, and run
 # programs. `yes` declares that you trust every account and machine that reaches them.
 trusted_network = yes
@@ -97,6 +99,7 @@ def text(nodes: int, workers: int, hosts: Sequence[Host] = (), access: str = KEY
     return "".join(
         [
             HEADER,
+            CLUSTER,
             access,
             NODES,
             *(_server(f"node n{n}", host, ports) for n, host in enumerate(node_hosts, 1)),

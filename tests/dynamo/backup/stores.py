@@ -83,6 +83,13 @@ def with_own_crc(body):
     return body + zlib.crc32(body).to_bytes(4, "little")
 
 
+class ZstdStore(MemoryStore):
+    """A store that has switched to zstd."""
+
+    def _writes_zstd(self):
+        return True
+
+
 class StoreWithUnreadableKeys(MemoryStore):
     """A store in which the keys in `rotten` are listed but cannot be read.
 

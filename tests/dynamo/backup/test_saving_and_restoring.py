@@ -21,11 +21,22 @@ from dynamo.backup.format import SavedKey, Value
 from dynamo.errors import CorruptData, DynamoError, QuorumFailed, RequestError
 from dynamo.files.catalog import moves
 from dynamo.files.catalog.collector import GarbageCollector
+from dynamo.files.manifest import is_zstd
 from dynamo.store import MemoryStore
 from dynamo.values import versions
 from mapreduce.engine.plan import store_keys
 from mapreduce.features.reuse.cluster import entries
-from tests.dynamo.backup.stores import MIB, back_up, check, contents, fill, local, restore, write
+from tests.dynamo.backup.stores import (
+    MIB,
+    ZstdStore,
+    back_up,
+    check,
+    contents,
+    fill,
+    local,
+    restore,
+    write,
+)
 from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.slow
@@ -169,6 +180,8 @@ def test_backup_and_restore_work_on_a_non_local_fsspec_file_system(full, tmp_pat
 
 
 def test_example_reader_in_the_backup_format_docs_reads_every_file(full, folder):
+    full._writes_zstd = lambda: True
+    write(full, "/books/with-zstd.txt", b"a line\n" * 2000)
     back_up(full, folder)
     code = re.search(r"```python\n(.*?)```", (DOCS / "backup-format.md").read_text(), re.DOTALL)[1]
     exec(code, page := {})
@@ -351,9 +364,24 @@ def test_verify_and_restore_detect_damage_in_any_backup_file(folder):
 def test_newer_backup_format_is_refused(folder):
     back_up(MemoryStore(), folder)
     record = Path(folder.url, "backups", "000001.json")
-    record.write_text(record.read_text().replace('"format":2', '"format":3'))
-    with pytest.raises(RequestError, match="version 3"):
+    record.write_text(record.read_text().replace('"format":2', '"format":4'))
+    with pytest.raises(RequestError, match="version 4"):
         restored(folder)
+
+
+@pytest.mark.parametrize("kind", [MemoryStore, ZstdStore])
+def test_restore_keeps_zstd_chunks_only_in_a_store_that_has_switched(folder, kind):
+    source = ZstdStore()
+    texts = {"/in a segment": b"a line\n" * 2000, "/in extents": b"a line\n" * 200_000}
+    for path, text in texts.items():
+        write(source, path, text)
+    back_up(source, folder)
+    assert '"format":3' in Path(folder.url, "backups", "000001.json").read_text()
+    target = kind()
+    restore(folder, target)
+    assert contents(target) == texts
+    chunks = [reading.value for reading in target.multi_get(target.list("file:{")).values()]
+    assert [is_zstd(chunk, MIB) for chunk in chunks] == [kind is ZstdStore] * 3
 
 
 def test_the_next_backup_writes_a_missing_object_again(full, folder):

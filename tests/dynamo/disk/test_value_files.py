@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from dynamo.disk import compaction, conversion, ledger, record, value_files
-from dynamo.disk.contract import SCRUBBED, Write, copy_key, hint_key
+from dynamo.disk.contract import LARGE_DATA_BYTES, SCRUBBED, ZSTD, Write, copy_key, hint_key
 from dynamo.errors import NodeFailed, ReadOnly
 from tests.dynamo.disk import records
 from tests.dynamo.disk.engines import other_engine
@@ -248,10 +248,33 @@ def test_an_earlier_format_opens_and_its_first_commit_locks_out_earlier_releases
         assert b"has format 5" in disk._get(ledger.FORMAT_KEY)
 
 
+def test_switch_to_zstd_raises_the_format_for_good(engine, folder):
+    with closing(engine(folder)) as disk:
+        disk.commit([Write(ZSTD, b"")], sync=True)
+    with closing(engine(folder)) as disk:
+        disk.commit([Write(A, large("a"))], sync=True)
+    other = other_engine(engine)
+    conversion.convert(folder, other.engine, int)
+    with closing(other(folder)) as disk:
+        assert b"has format 6" in disk._get(ledger.FORMAT_KEY)
+
+
+@pytest.mark.parametrize(
+    ("key", "file_count"), [("file:{a:00000}:00000", 1), ("piece:{a}:1", 1), ("cart:7", 0)]
+)
+def test_only_chunks_and_pieces_have_files_from_the_lower_limit(engine, folder, key, file_count):
+    stored = record_of(bytes(LARGE_DATA_BYTES))
+    writes = [Write(copy_key(1, key), stored), Write(copy_key(2, key), record_of(bytes(30_000)))]
+    with closing(engine(folder)) as disk:
+        disk.commit(writes, sync=True)
+        assert everything(disk) == dict(writes)
+    assert value_file_contents(folder) == [stored] * file_count
+
+
 def test_newer_disk_format_is_refused(engine, folder):
     with closing(engine(folder)) as disk:
-        disk._write([Write(ledger.FORMAT_KEY, ledger.FORMAT.replace(b"5", b"6"))], sync=True)
-    with pytest.raises(NodeFailed, match="has format 6, which needs a newer release"):
+        disk._write([Write(ledger.FORMAT_KEY, ledger.FORMAT.replace(b"5", b"7"))], sync=True)
+    with pytest.raises(NodeFailed, match="has format 7, which needs a newer release"):
         engine(folder)
 
 
