@@ -34,7 +34,7 @@ SETTLE_S = 0.5
 def main(size_mb: int = SIZE_MB, rounds: int = ROUNDS) -> None:
     source = real_sorts.unsorted(size_mb * 10**6)
     costs: dict[str, list[Cost]] = defaultdict(list)
-    with cluster(settings=SETTING) as running:
+    with cluster(settings=SETTING, compression="lz4") as running:
         for number in range(rounds):
             for name, action in _actions(running.client, source, f"round{number}").items():
                 costs[name].append(_cost(running, action, size_mb))

@@ -1,15 +1,17 @@
 """Counts the bytes that jobs send between the hosts of a cluster, for each byte of their input.
 
-    sudo python -m benchmarks.cluster_jobs.network [--hosts 8] [--mb 400] [--mbit 100]
+    sudo python -m benchmarks.cluster_jobs.network [--hosts 8] [--mb 400] [--mbit 100] [--json]
 
 Each host is a network namespace with a node, and a worker with one slot. The counts include all
 headers, and change little on a busy machine. With --mbit each link is limited in both directions,
-and the times are compared with those that `benchmarks.sizing` predicts.
+and the times are compared with those that `benchmarks.sizing` predicts. The input is stored
+uncompressed, unless --json chooses JSON lines and `compression = zstd`.
 """
 
 import argparse
 import contextlib
 import hashlib
+import json
 import random
 import string
 import sys
@@ -61,18 +63,20 @@ def main(arguments: Sequence[str] = ()) -> None:
     parser.add_argument("--hosts", type=int, default=8)
     parser.add_argument("--mb", type=int, default=400, help="the size of the input")
     parser.add_argument("--mbit", type=int, default=0, help="the speed of each host's link")
+    parser.add_argument("--json", action="store_true", help="convert and sort JSON lines")
     options = parser.parse_args(arguments)
     if reason := why_no_namespaces():
         print(f"skipped: {reason}")
         return
     print("| | bytes for each byte | model | busiest host ÷ mean | s | model, s |")
     print("|---|---:|---:|---:|---:|---:|")
-    for name, traffic in measure(options.hosts, options.mb, options.mbit).items():
+    for name, traffic in measure(options.hosts, options.mb, options.mbit, options.json).items():
+        work = JOBS[name]._replace(data=sizing.DATA["json"]) if options.json else JOBS[name]
         machines = sizing.Machines(options.hosts, 1, 1000, options.mbit / 1000, 1)
-        rate_mb_s = sizing.rates_mb_s(JOBS[name], machines)["network"]
+        rate_mb_s = sizing.rates_mb_s(work, machines)["network"]
         cells = (
             f"{traffic.per_byte:.2f}",
-            f"{sizing.sent_mb(JOBS[name]):.2f}",
+            f"{sizing.sent_mb(work):.2f}",
             f"{max(traffic.sent_mb) * options.hosts / sum(traffic.sent_mb):.2f}",
             f"{traffic.seconds:.1f}",
             f"{traffic.input_mb / rate_mb_s:.1f}" if rate_mb_s else "",
@@ -80,10 +84,13 @@ def main(arguments: Sequence[str] = ()) -> None:
         print(f"| {name} | {' | '.join(cells)} |")
 
 
-def measure(host_count: int, size_mb: int, mbit_per_s: int = 0) -> dict[str, Traffic]:
-    """Run the three jobs on a new cluster, and check their results."""
+def measure(
+    host_count: int, size_mb: int, mbit_per_s: int = 0, is_json: bool = False
+) -> dict[str, Traffic]:
+    """Run the jobs on a new cluster, and check their results."""
     hosts = [f"n{number}" for number in range(1, host_count + 1)]
-    with _cluster_on(hosts) as (network, cluster):
+    blocks = _json_blocks if is_json else _blocks
+    with _cluster_on(hosts, "zstd" if is_json else "lz4") as (network, cluster):
 
         def counted(input_mb: int, action: Callable[[], object]) -> Traffic:
             time.sleep(SETTLE_S)
@@ -107,30 +114,33 @@ def measure(host_count: int, size_mb: int, mbit_per_s: int = 0) -> dict[str, Tra
             traffic = counted(
                 size_mb, lambda: lines.write(path, format="text", cluster=cluster, backups=False)
             )
-            assert _checksum(_parts(cluster.store, path)) == _checksum(_blocks(size_mb))
+            assert _checksum(_parts(cluster.store, path)) == _checksum(blocks(size_mb))
             return traffic
 
         # Each worker starts its task process, which the times should not include.
         Dataset.range(host_count, per_task=1).map(lambda _: time.sleep(2)).count(cluster=cluster)
-        with mock.patch.object(writing, "EXTENT_BYTES", READ_EXTENT_BYTES):
-            _upload(cluster.store, "/large", READ_FACTOR * size_mb)
-        _upload(cluster.store, "/input", size_mb)
+        reading = {}
+        if not is_json:
+            with mock.patch.object(writing, "EXTENT_BYTES", READ_EXTENT_BYTES):
+                _upload(cluster.store, "/large", _blocks(READ_FACTOR * size_mb))
+            reading["read"] = counted(READ_FACTOR * size_mb, count_lines)
+        _upload(cluster.store, "/input", blocks(size_mb))
         lines = Dataset.read("/input", format="text")
         return {
-            "read": counted(READ_FACTOR * size_mb, count_lines),
+            **reading,
             "convert": written("convert", lines.map(str.strip)),
             "sort": written("sort", lines.sort(reducers=host_count)),
         }
 
 
 @contextlib.contextmanager
-def _cluster_on(hosts: Sequence[str]) -> Iterator[tuple[Network, Cluster]]:
+def _cluster_on(hosts: Sequence[str], compression: str) -> Iterator[tuple[Network, Cluster]]:
     with (
         tempfile.TemporaryDirectory() as folder,
         Network([*hosts, "client"]) as network,
         network.entered("client"),
     ):
-        lines = ["[cluster]", "trusted_network = yes"]
+        lines = ["[cluster]", "trusted_network = yes", f"compression = {compression}"]
         lines += ["[master m1]", f"address = {network.address(hosts[0])}:7500"]
         for host in hosts:
             lines += [f"[node {host}]", f"address = {network.address(host)}:7400"]
@@ -164,9 +174,33 @@ def _blocks(size_mb: int) -> Iterator[bytes]:
         yield bytes(block)
 
 
-def _upload(store: Store, path: str, size_mb: int) -> None:
+def _json_blocks(size_mb: int) -> Iterator[bytes]:
+    """Yield a web shop's requests, which zstd shrinks as much as the model assumes."""
+    bits = random.Random(size_mb).getrandbits
+    number = 0
+    for _ in range(size_mb):
+        block = bytearray()
+        while len(block) < 10**6:
+            number += 1
+            request = {
+                "request_id": f"{bits(64):016x}",
+                "session": f"{bits(128):032x}",
+                "time_ms": 1_714_521_600_000 + 7 * number,
+                "user": bits(17),
+                "address": f"10.{bits(4)}.{bits(8)}.{bits(8)}",
+                "path": f"/products/{bits(6)}/reviews/{bits(12)}",
+                "status": 200 if bits(4) else 404,
+                "bytes": bits(15),
+                "took_ms": bits(12) / 10,
+                "browser": f"Firefox/{bits(5)}.0",
+            }
+            block += f"{json.dumps(request)}\n".encode()
+        yield bytes(block)
+
+
+def _upload(store: Store, path: str, blocks: Iterable[bytes]) -> None:
     with files.Writer(store) as writer:
-        for block in _blocks(size_mb):
+        for block in blocks:
             writer.write(block)
     writer.publish(path)
 

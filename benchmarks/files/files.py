@@ -44,7 +44,9 @@ class Cost(NamedTuple):
 
 
 def main(size_mb: int = SIZE_MB, rounds: int = ROUNDS) -> None:
-    with cluster(masters=1, workers=PROCESSES, slots=1, settings=SETTING) as running:
+    with cluster(
+        masters=1, workers=PROCESSES, slots=1, settings=SETTING, compression="lz4"
+    ) as running:
         source = running.folder / "records"
         with source.open("wb") as file:
             file.writelines(_megabyte() for _ in range(size_mb))

@@ -242,7 +242,7 @@ def fill(folder: Path, scale: float) -> None:
     print("  filling the store", file=sys.stderr)
     shutil.rmtree(folder / "cluster", ignore_errors=True)
     (folder / "cluster").mkdir(parents=True)
-    write_config(folder / "cluster", nodes=3, masters=1, workers=1)
+    write_config(folder / "cluster", nodes=3, masters=1, workers=1, settings="compression = zstd")
     lines = folder / "cluster" / LINES
     lines.write_bytes(base64.encodebytes(os.urandom(int(LINES_BYTES * scale * 0.74))))
     with _started(folder / "cluster") as running, lines.open("rb") as file:

@@ -40,6 +40,7 @@ def cluster(
     workers: int = 0,
     slots: int | None = None,
     settings: str = "",
+    compression: str = "zstd",
 ) -> Iterator[Running]:
     """Run a new cluster and a client for the duration of the `with` block.
 
@@ -53,7 +54,7 @@ def cluster(
             masters=masters,
             workers=workers,
             slots=slots,
-            settings=settings,
+            settings=f"compression = {compression}\n{settings}",
         )
         servers = ClusterProcesses(config)
         servers.up(say=lambda line: None)

@@ -14,6 +14,16 @@ def test_sizing_table_in_the_manual_matches_the_model(capsys):
     assert f"\n\n{capsys.readouterr().out}\n" in (ROOT / "docs/operating/sizing.md").read_text()
 
 
+@pytest.mark.parametrize("data", sizing.DATA)
+@pytest.mark.parametrize("job", ["light map", "sort"])
+def test_readme_and_manual_give_the_figures_of_the_model(job, data):
+    work = sizing.JOBS[job]._replace(data=sizing.DATA[data])
+    machines = sizing.Machines(number=10, cores=8, disk_mb_s=1000, gbit_s=1, nodes=1)
+    rate = min(sizing.rates_mb_s(work, machines).values())
+    assert f" {rate:,.0f}" in (ROOT / "docs/operating/sizing.md").read_text()
+    assert f" {rate / sizing.local_mb_s(work, machines):.1f} " in (ROOT / "README.md").read_text()
+
+
 def test_sizing_model_computes_network_and_disk_rates_for_three_machines(monkeypatch):
     monkeypatch.setattr(sizing, "SKEW", 1)
     machines = sizing.Machines(number=3, cores=8, disk_mb_s=100, gbit_s=1, nodes=1)
