@@ -310,16 +310,10 @@ class Coordinator(Requester):
         id = envelope.message.id
         addresses = self._view.addresses
         me = self._view.me
-        flags = {"can_drop": True, "has_application": self._admission.latency_s > 0}
         reply = GetRingReply(
-            id,
-            ring.owners,
-            ring.epoch,
-            addresses,
-            *numbers,
-            ring.lists,
-            me,
-            **flags,
+            *(id, ring.owners, ring.epoch, addresses, *numbers, ring.lists, me),
+            can_drop=True,
+            has_application=self._admission.latency_s > 0,
             zstd=self._view.zstd,
         )
         return envelope.reply(reply)
