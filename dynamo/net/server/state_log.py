@@ -99,6 +99,9 @@ class StateLog:
             self._up = node.members.up
         if node.view.table is not self._ring_state:
             self._check_ring(node)
+        if node.view.zstd != self._zstd:
+            self._zstd = node.view.zstd
+            self._log(logging.INFO, f"zstd is {self._zstd.name.lower()}")
         if node.hints.hint_counts or self._hints:
             self._check_hints(node.hints.hint_counts.keys(), node.hints.delivered, now)
         if refused:
@@ -153,9 +156,6 @@ class StateLog:
         if node.misconfigured != self._misconfigured:
             self._misconfigured = node.misconfigured
             self._log(logging.WARNING, node.misconfigured)
-        if node.view.zstd != self._zstd:
-            self._zstd = node.view.zstd
-            self._log(logging.INFO, f"zstd is {self._zstd.name.lower()}")
 
     def _check_own_membership(self, ring: RingState) -> None:
         is_member = self._name in ring.members

@@ -83,6 +83,8 @@ def test_old_node_prevents_the_switch_and_old_programs_are_refused_after_it(old,
     site.kill("n3")
     site.start(SETTING)
     wait_until(lambda: site.stages() == ["written"] * 3, "the switch")
+    log = tmp_path / "var/log/node-n2.log"
+    wait_until(lambda: "zstd is written" in log.read_text(), "the switch in the log")
     site.kill("n3")
     run(THIS, tmp_path, "dynamo put text /after")
     shutil.rmtree(site.config.node("n3").data)
