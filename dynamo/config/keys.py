@@ -277,7 +277,7 @@ CLUSTER_KEYS = (
         "compression",
         one_of("lz4", "zstd"),
         "lz4",
-        "lz4 or zstd, for files; once all nodes have zstd, it stays, and 0.9.0 is refused",
+        "lz4 or zstd, for files; once all nodes have zstd, the cluster keeps it and refuses 0.9.0",
     ),
     Key(
         "reap_after_s",

@@ -35,6 +35,7 @@ def test_init_writes_a_short_config_and_never_overwrites_an_existing_config(fold
     )
     text = (folder / "cluster.ini").read_text()
     assert len(text.splitlines()) < 30
+    assert "compression = zstd" in text.splitlines()
     assert private_files(folder) == {"keys": 0o700, "keys/server.key": 0o600}
     failed(mapreduce("init", "--nodes", "1"), 2, "cluster.ini exists already, and is not changed")
     assert (folder / "cluster.ini").read_text() == text
