@@ -28,7 +28,6 @@ samples its input, and thereby which part file receives a row.
    A CSV field without sampled values has an unknown type, and other fields settle a decimal mark.
    A plus may be a sign. A few odd cells make a field unclear, and 3.1 beside 3.10 can't be a key.
    Decimal commas are not copied to TSV beside computed fields. R's NA doesn't refute TSV quoting.
-   R's row names are a field.
    A whole number such as 1.234 is copied as 1234, and unclear numbers only if they remain unclear.
    In a glob, `[^_]` negates. A hidden folder that seems to hold data is an error.
 

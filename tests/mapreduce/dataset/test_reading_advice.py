@@ -118,21 +118,6 @@ def test_empty_field_at_the_end_of_every_row_is_dropped(both_paths, delimiter):
             rows_of("in.csv")
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(("name", "delimiter"), [("in.csv", ","), ("in.tsv", "\t")])
-def test_row_names_of_r_are_a_field_without_a_name(both_paths, name, delimiter):
-    Path(name).write_text(('"pH","n"\n' + '"a",6.5,1\n"b",7,2\n' * 20).replace(",", delimiter))
-    expected = [{"": "a", "pH": 6.5, "n": 1}, {"": "b", "pH": 7, "n": 2}] * 20
-    assert Dataset.read(name).collect(split_bytes=200, runner="inline") == expected
-
-
-@pytest.mark.parametrize("text", ['"item","price"\n"a",6,50\n', "name,age\nDoe,Ann,7\n"])
-def test_unquoted_comma_in_every_row_is_not_taken_for_row_names(text):
-    Path("in.csv").write_text(text)
-    with pytest.raises(JobError, match="the row has 3"):
-        rows_of("in.csv")
-
-
 def test_row_with_extra_fields_fails_despite_pad_option():
     Path("in.csv").write_text("a,b\n1,2\n1,2,3\n")
     with pytest.raises(JobError, match="the row has 3"):

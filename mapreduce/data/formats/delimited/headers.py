@@ -33,7 +33,6 @@ _MIN_TITLED_FIT = 0.8
 _EXPONENT = r"(?:[eE][+-]\d+)"
 _NUMBER = re.compile(rf"\W*\d[\d\W]*{_EXPONENT}?")
 """Matches a cell with digits and no word: a number, amount, date or time."""
-_TWO_INTEGERS = re.compile(r",-?\d+,\d+(?:,|$)")
 _PERIOD = re.compile(r"(19|20)\d\d([-/.]\d\d?){0,2}")
 """Matches years and dates, which are common column names although they look like numbers."""
 
@@ -124,16 +123,6 @@ def has_trailing_delimiter(table: Sequence[Row]) -> bool:
     """Return whether each row below the header has one more field than it, which is empty."""
     shapes = {(len(row), row[-1].strip()) for row in table[1:] if len(row) > 1 or _filled(row)}
     return bool(table) and shapes == {(len(table[0]) + 1, "")}
-
-
-def has_row_names(lines: Sequence[str], table: Sequence[Row]) -> bool:
-    """Return whether each row begins with a quoted name that the header lacks, as R writes it.
-
-    Two integers in succession may instead be one number with a decimal comma.
-    """
-    is_quoted = all(line.startswith('"') for line in lines if line)
-    is_longer = bool(table) and {len(row) for row in table[1:] if row} == {len(table[0]) + 1}
-    return is_quoted and is_longer and not all(map(_TWO_INTEGERS.search, filter(None, lines[1:])))
 
 
 def _signs(cells: Iterable[str]) -> set[str]:

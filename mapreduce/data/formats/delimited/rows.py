@@ -9,7 +9,7 @@ trim=yes the spaces around fields are removed.
 
 A row with more or fewer fields than the header is an error, or with invalid=bytes a `RaggedRow`.
 With pad=yes, empty fields are appended to a row that has too few. If all of a file's first rows
-have a further empty field, that field is dropped. R's row names are the field "".
+have a further empty field, that field is dropped.
 
 A row may also end with CR CR LF, which Python's csv module writes to a text file on Windows.
 Blank lines are not rows. Nor is a line such as ";;" below a header, which is how a spreadsheet
@@ -40,7 +40,6 @@ from mapreduce.data.formats.delimited.headers import (
     Header,
     Row,
     find_header,
-    has_row_names,
     has_trailing_delimiter,
     is_data,
     row_below_title,
@@ -247,9 +246,7 @@ class ReadRows(LineFormat):
         blocks = self._content(part, reader, top.position)
         if self.header_line and part.start > top.position:
             head = _with_header_apart(self._top_blocks(part, reader, top.position))
-            top.names, _ = self._names(
-                part, top, iter(()), whole_rows.first(head, self.end_of_rows)
-            )
+            top.names, _ = self._names(part, iter(()), whole_rows.first(head, self.end_of_rows))
         elif self.header_line:
             blocks = _with_header_apart(blocks)
         for piece in whole_rows.cut(blocks, self.end_of_rows):
@@ -316,7 +313,7 @@ class ReadRows(LineFormat):
         batches = self._rows(part, blocks)
         if self.header and not top.names:
             head = self._top_blocks(part, reader, top.position)
-            top.names, batches = self._names(part, top, batches, head)
+            top.names, batches = self._names(part, batches, head)
         skips_empty_rows = self._skips_empty_rows(part)
         for rows, positions in batches:
             if skips_empty_rows:
@@ -413,10 +410,9 @@ class ReadRows(LineFormat):
             if self.pad:
                 detected.check_padding(part, rows)
             table = [top.names, *rows] if top.names else rows
-            if not part.predates_version_6 and has_trailing_delimiter(table):
-                top.has_trailing_delimiter = True
-            elif not part.predates_version_6 and has_row_names(texts[first:], table):
-                top.unnamed = [""]
+            top.has_trailing_delimiter = (
+                has_trailing_delimiter(table) and not part.predates_version_6
+            )
         return detected, top
 
     def as_written(self) -> Self:
@@ -538,7 +534,7 @@ class ReadRows(LineFormat):
         return self._content(top, reader, position)
 
     def _names(
-        self, part: Slice, top: "_Top", batches: Iterator[Rows], head: Iterable[TextBlock]
+        self, part: Slice, batches: Iterator[Rows], head: Iterable[TextBlock]
     ) -> tuple[Row, Iterator[Rows]]:
         """Return the header's names, and the slice's rows without the header.
 
@@ -554,7 +550,7 @@ class ReadRows(LineFormat):
                 f"the header of {part.path!r} has {len(rows[0]):,} fields, and the limit is "
                 f"{MAX_NAMES:,}: read the file with {self.advice(part, header='no')}, or as text"
             )
-        names = _numbered([*top.unnamed, *rows[0]])
+        names = _numbered(rows[0])
         header = positions[0]
         if part.start == 0:
             batches = itertools.chain([(rows, positions)], batches)
@@ -581,8 +577,6 @@ class _Top:
     """The byte offset of the header, or of the first row if there is no header."""
     names: Row = field(default_factory=list)
     """The column names. Unless the user gave them, this is empty until the header is read."""
-    unnamed: Row = field(default_factory=list)
-    """The names of the first columns, if the header lacks them."""
     has_trailing_delimiter: bool = False
 
 
