@@ -17,7 +17,7 @@ from mapreduce.dataset.csv_types import source_types
 from mapreduce.dataset.csv_types.conversion import FieldName
 from mapreduce.dataset.csv_types.copied_numbers import CheckCopies
 from mapreduce.dataset.csv_types.inferred_types import Inferred
-from mapreduce.dataset.csv_types.notations import BY_NAME, DECIMAL_COMMA, OF_NUMBERS
+from mapreduce.dataset.csv_types.notations import DECIMAL_COMMA
 from mapreduce.dataset.csv_types.planning.lineage import Lineage
 from mapreduce.dataset.csv_types.planning.type_guards import Guarded
 from mapreduce.dataset.csv_types.source_types import FieldType, SourceTypes
@@ -229,7 +229,7 @@ def _keep_in_chain(
         ungrouped = (
             name
             for name, notation in operation.notations
-            if BY_NAME[notation] in OF_NUMBERS and (name in remembered or name not in types)
+            if notation == DECIMAL_COMMA.name and (name in remembered or name not in types)
             if plan_version.current() >= 6 and not operation.is_late
         )
         operations[at] = replace(

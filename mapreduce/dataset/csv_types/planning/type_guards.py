@@ -144,12 +144,14 @@ def _with_checks(operation: Operation, lineage: Lineage) -> list[Operation]:
 
 def with_copy_check(last: Node, lineage: Lineage, delimiter: str) -> Node:
     """Return the pipeline with the check that its CSV or TSV output needs, if any."""
-    # Only among semicolons would the comma in 1,759 be taken for a decimal mark.
+    # Only among semicolons would the comma in 10,20 be taken for a decimal mark. The point in a
+    # TSV file's 1.234 is nearly always one, so it may be copied to another TSV file.
     suspects = {
         name: (_suspect_of(origin), doubts)
         for name, column in lineage.columns.items()
         for origin in column.copied
         if (doubts := origin.type.doubts if delimiter == ";" else origin.type.doubts.strip(","))
+        if not origin.type.delimiters == delimiter == "\t"
     }
     return Apply((last,), (CheckCopies(suspects, delimiter),)) if suspects else last
 

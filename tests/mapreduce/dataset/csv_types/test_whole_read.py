@@ -120,7 +120,6 @@ FIRST_ROW = {
     [
         (";", ["1.234", "1.234.567"], "1234", 1234),
         (";", ["1.234", "9,5"], "1234", 1234),
-        (";", ["1,234", "1,005.25"], "1234", 1234),
         ("\t", ["1.234", "9,5"], "1234", 1234),
     ],
 )
@@ -146,6 +145,12 @@ def test_unclear_numbers_are_copied_unless_they_would_pass_for_floats(both_paths
 def test_unclear_commas_are_copied_among_semicolons_and_stay_unclear():
     Dataset.read(save("in.csv", ";", ["1", "1,759"])).write("out.csv", **SEMICOLONS, **HERE)
     assert first_row("out.csv") == [1, "1,759"]
+
+
+@pytest.mark.parametrize("cells", [["1.234", "12.871"], ["100,200", "0.5"]])
+def test_a_copy_among_tabs_keeps_scores_and_pairs(cells):
+    Dataset.read(save("in.tsv", "\t", cells)).write("out.tsv", **HERE)
+    assert first_row("out.tsv", infer_types=False) == cells
 
 
 def test_part_of_an_output_keeps_its_floats_without_the_folder():
