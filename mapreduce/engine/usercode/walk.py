@@ -142,8 +142,9 @@ class Walk:
             self.enter(part)
 
     def _visit_object(self, value: Any) -> None:
-        for name in _WRAPPED_IN.get(type(value), ()):
-            self.enter(getattr(value, name))
+        for kind, names in _WRAPPED_IN.items():
+            for name in names if issubclass(type(value), kind) else ():
+                self.enter(object.__getattribute__(value, name))
         self.enter(attributes_of(value).get("__wrapped__"))
 
 

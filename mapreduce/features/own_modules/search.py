@@ -156,11 +156,13 @@ class Search(Walk):
         The caller may extend the search with `enter` while it iterates.
         """
         for space, names in self.variables():
-            prefix = self._prefixes_of.get(space)
-            for name in sorted(names & space.entries.keys()) if prefix else ():
-                place, value = f"{prefix}{name}", space.entries[name]
+            if not (prefix := self._prefixes_of.get(space)):
+                continue
+            entries = attributes_of(self._owners[prefix])  # Lazy imports may be resolved by now.
+            for name in sorted(names & entries.keys()):
+                place, value = prefix + name, entries[name]
                 is_hidden = name.startswith("__") or place in self._found
-                if not (is_hidden or comes_with_use(self._owners[str(prefix)], name, value)):
+                if not (is_hidden or comes_with_use(self._owners[prefix], name, value)):
                     self._found.add(place)
                     self._enter_variable(place, value)
                     yield place, value

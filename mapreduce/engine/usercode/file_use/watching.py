@@ -95,8 +95,10 @@ def listen(event: str, listener: Callable[..., None]) -> None:
     _listeners[event] = _listeners.get(event, set()) | {listener}
 
 
-def _hear(event: str, arguments: tuple[Any, ...]) -> None:
+def _hear(event: str, arguments: tuple[Any, ...], is_ending: Any = sys.is_finalizing) -> None:
     global _children_started
+    if is_ending():  # It is an argument, because Python then clears this module's globals.
+        return
     if event in _listeners:
         for listener in _listeners[event]:
             listener(sys._getframe().f_back, *arguments)

@@ -12,6 +12,7 @@ from typing import Any
 
 from mapreduce.engine.usercode.isolation.namespaces import Parts
 from mapreduce.engine.usercode.isolation.randomness import is_generator, module_of, object_of
+from mapreduce.engine.usercode.isolation.sharing import PLAIN
 from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.engine.usercode.walk import Walk
 
@@ -28,7 +29,8 @@ class NamedGenerators(Walk):
         self.names |= {"__call__", "__wrapped__"}
         self.enter(function)
         for space, names in self.variables():
-            self._enter_all(space.entries[name] for name in sorted(names & space.entries.keys()))
+            for name in sorted(names & space.entries.keys()):
+                self.enter(space.entries[name])
 
     def objects(self) -> list[Any]:
         """Return the generator objects, whose states are pickled with the function."""
@@ -42,12 +44,14 @@ class NamedGenerators(Walk):
         # A function such as `choice`, imported by name, is a method of the module's own generator.
         return id(object_of(generator)) in self._entered
 
-    def _enter_all(self, values: Iterable[Any]) -> None:
-        for value in values if len(self._entered) < MAX_VALUES else ():
-            self.enter(value)
+    def _enter_all(self, parts: Iterable[Any]) -> None:
+        for part in parts:
+            if type(part) not in PLAIN and len(self._entered) < MAX_VALUES:
+                self.enter(part)
 
     def _visit_function(self, function: FunctionType) -> None:
-        self._enter_all([*Parts(function).values(), function.__kwdefaults__])
+        for part in (*Parts(function).values(), function.__kwdefaults__):
+            self.enter(part)
         super()._visit_function(function)
 
     def _visit_module(self, module: ModuleType) -> None:

@@ -130,7 +130,9 @@ def rarely(source):
     return lambda row: row | {"rare": source() if row["n"] % 10 == 9 else 0}
 
 
+TABLE = [{str(column): row + column / 100 for column in range(30)} for row in range(40)]
 RARE_SOURCES = {
+    "beside a table": lambda: TABLE and draw(),
     "helper": draw,
     "method of random": random.random,
     "method of numpy": numpy.random.random,

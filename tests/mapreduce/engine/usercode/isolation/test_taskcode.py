@@ -27,6 +27,19 @@ count = 0
 """
 
 
+def test_globals_behind_a_subclass_of_property_are_restored() -> None:
+    source = (
+        "SEEN = []\n"
+        "class classproperty(property):\n"
+        "    def __get__(self, _, owner): return self.fget(owner)\n"
+        "class Ids:\n"
+        "    next = classproperty(lambda cls: SEEN.append(1) or len(SEEN))\n"
+        "def task(): return Ids.next\n"
+    )
+    with tasks(source) as run:
+        assert [run() for _ in range(3)] == [1, 1, 1]
+
+
 def test_changed_globals_are_restored_without_reloading_the_code(tmp_path: Path) -> None:
     source = LOADED.format(path=str(tmp_path / "loads")) + (
         "def task():\n"
