@@ -52,7 +52,6 @@ from dynamo.protocol.messages import (
     Get,
     GetReply,
     GetRing,
-    GetRingReply,
     Item,
     KeyRequest,
     ListKeys,
@@ -64,7 +63,6 @@ from dynamo.protocol.messages import (
     PutReply,
     Request,
     RoundReply,
-    ZstdStage,
     repeated,
 )
 from dynamo.store import Dropped, Neighbourhood, Reading, Scanned, Sightings, Store, Written
@@ -436,8 +434,12 @@ class Client(Store):
         return self._router.writes_zstd
 
     def _may_contain_zstd(self) -> bool:
-        reply = self._ask("locate", "", GetRing(next(self._ids)), None)
-        return cast(GetRingReply, reply).zstd >= ZstdStage.REQUIRED
+        # Ask all members, because one that has lost its disk may not know of the switch yet.
+        is_written = self._writes_zstd()
+        members = self._hub.call(self._router.reachable_members)
+        statuses = self._statuses_at(list(members.values()), timeout_s=10.0).values()
+        stages = {status["ring"].get("zstd") for status in statuses if isinstance(status, dict)}
+        return is_written or not stages or not stages.isdisjoint(["required", "written"])
 
     def _short_of_space(self) -> frozenset[str]:
         members = self._hub.call(self._router.reachable_members)

@@ -73,6 +73,7 @@ def names(observation, config):
             "NO_READ_QUORUM NO_WRITE_QUORUM" + 3 * " node_unreachable",
         ),
         ({"n1": OLD_HINTS}, "hints_undelivered"),
+        ({"n1": {"ring": {"epoch": 1, "zstd": "configured"}}}, "node_misconfigured"),
         ({"n1": {"disk": {"space": "ok", "damaged": True}}}, "database_damaged"),
         ({"n1": {"damaged": {"waiting": 1, "waits_for": {"k": "n2"}}}}, "corrupt_copies"),
         (

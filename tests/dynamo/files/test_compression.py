@@ -50,7 +50,7 @@ def test_zstd_sees_only_a_sample_of_data_that_does_not_compress(monkeypatch):
     sizes = []
     monkeypatch.setattr(zstandard, "compress", lambda d, n: sizes.append(len(d)) or compress(d, n))
     assert compress_chunk(NOISE, zstd=True) == NOISE
-    assert sizes == [SAMPLE_BYTES]
+    assert sizes == [len(NOISE) // 8]
 
 
 def test_text_around_a_random_sample_is_still_compressed_with_lz4():
