@@ -10,7 +10,6 @@ each of its expressions is evaluated alone, which tries other types or names the
 import contextlib
 import functools
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from dataclasses import replace
 from typing import Any, NamedTuple
 
 import pyarrow
@@ -141,7 +140,6 @@ def _in_any_type(expression: Expression, columns: Mapping[str, Column], size: in
     absent = expression.fields.keys() - set(map(lower, columns))
     columns = dict.fromkeys(sorted(absent), pyarrow.nulls(size)) | dict(columns)
     untyped = [name for name, column in columns.items() if types.is_null(column.type)]
-    expression = replace(expression, query=expression.query_for_nulls or expression.query)
     results = {}
     for retyped in doubtful_types.with_other_types(columns, untyped):
         with contextlib.suppress(JobError):

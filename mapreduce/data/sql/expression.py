@@ -56,8 +56,6 @@ class Expression:
     """The SQL that DuckDB runs, if it is not `text`."""
     partitions: tuple[tuple[str, ...], ...] = ()
     """For each window, the SQL of the expressions in its PARTITION BY."""
-    query_for_nulls: str = ""
-    """A variant of `query` in which the default of `lag` or `lead` types a field without values."""
     grouped: tuple[str, ...] = ()
     """The fields whose equal values PARTITION BY or DISTINCT bring together."""
     key_fields: tuple[str, ...] = ()

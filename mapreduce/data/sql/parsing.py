@@ -80,8 +80,7 @@ def parse(text: str, values: Mapping[str, Any], scope: Scope = "row") -> Express
         _check_clock_words(paths, text)
         partitions = tuple(map(windows.keys_of, windows.windows_in(tree)))
         scope = "window" if partitions else scope
-        decided = windows.with_ties_decided(_tree(text)) if scope in ("window", "group") else ""
-        for_nulls = windows.with_typed_defaults(_tree(decided)) if partitions else ""
+        decided = windows.repeatable(_tree(text)) if scope in ("window", "group") else ""
     except (ValueError, RecursionError, Error) as error:
         raise JobError(f"can't use the SQL {shown(text)}: {cause(error)}") from None
     operands = (_operands(node) for node in all_nodes if node["type"].startswith("COMPARE_"))
@@ -114,7 +113,6 @@ def parse(text: str, values: Mapping[str, Any], scope: Scope = "row") -> Express
         scope=scope,
         query=decided,
         partitions=partitions,
-        query_for_nulls=for_nulls,
         grouped=tuple(dict.fromkeys(filter(None, grouped))),
     )
 

@@ -21,7 +21,7 @@ _CLASSES = {
     "POSITIONAL_REFERENCE": "fields have no positions: name them",
 }
 _NOT_IN_AGGREGATES = {
-    "WINDOW": "a window has a result for each row: use an earlier with_columns",
+    "WINDOW": "a window has a result for each row: use with_columns before or after aggregate",
     "PARAMETER": "aggregate takes no values: use an earlier with_columns",
 }
 _FUNCTIONS = {
@@ -43,6 +43,8 @@ def objection(tree: Node, scope: Scope) -> str | None:
             return _CLASSES[node["class"]]
         if scope == "group" and node["class"] in _NOT_IN_AGGREGATES:
             return _NOT_IN_AGGREGATES[node["class"]]
+        if node["class"] == "WINDOW" and sum(n["class"] == "WINDOW" for n in nodes(node)) > 1:
+            return "windows can't be nested: compute the inner one in an earlier with_columns"
         if node["class"] == "FUNCTION" and not node["is_operator"]:
             name = node["function_name"].lower()
             count = len(node.get("arguments", ())) + bool(receiver(node))

@@ -1,7 +1,8 @@
 """Reads and rewrites the parse trees of window functions and aggregates.
 
 DuckDB leaves the order of tied rows open. So wherever that order shows, a row's `POSITION` becomes
-the last sort key.
+the last sort key. DuckDB also casts the default of `lag` to the type of the values, which may be
+integer in one group and float in another. So the values take the default's type too.
 """
 
 import re
@@ -57,17 +58,8 @@ def grouped_operands(node: Node) -> list[Node]:
     return [*node.get("partitions", ()), *(argument["expression"] for argument in distinct)]
 
 
-def with_typed_defaults(tree: Node) -> str:
-    """Return the SQL of a tree, in which `lag` and `lead` also take the type of their default."""
-    for window in windows_in(tree):
-        if window["function_name"].lower() in ("lag", "lead") and window["arguments"][2:]:
-            value, _, default = (text_of(part["expression"]) for part in window["arguments"][:3])
-            window["arguments"][0]["expression"] = _parsed(f"if(true, {value}, {default})")
-    return text_of(tree)
-
-
-def with_ties_decided(tree: Node) -> str:
-    """Return the SQL of a tree, in which earlier rows win ties. The tree is changed."""
+def repeatable(tree: Node) -> str:
+    """Change a tree as the module's docstring describes, and return its SQL."""
     for node in list(nodes(tree)):
         name = node.get("function_name", "").lower()
         if (
@@ -77,6 +69,9 @@ def with_ties_decided(tree: Node) -> str:
         ):
             _decide_in_argument(node["arguments"][1], "-" if "max" in name else "")
             name = ""  # The order of its rows no longer matters, unlike the extent of its frame.
+        if node["class"] == "WINDOW" and name in ("lag", "lead") and node.get("arguments", [])[2:]:
+            value, _, default = (text_of(part["expression"]) for part in node["arguments"][:3])
+            node["arguments"][0]["expression"] = _parsed(f"if(true, {value}, {default})")
         if node["class"] == "WINDOW" and name not in _OF_PEERS:
             _decide_in_window(node, name)
         elif node["class"] == "FUNCTION" and _BY_ORDER.fullmatch(name) and "arguments" in node:

@@ -25,14 +25,12 @@ _REMEDY = 'compute the values with with_columns, and use statistics such as ("pr
 def operations_for(key: Key, results: Mapping[str, Asked]) -> tuple[Operation, Operation]:
     """Check `aggregate`'s arguments, and return its map-side and reduce-side operations."""
     texts = {name: text for name, text in results.items() if isinstance(text, str) and "(" in text}
+    plain = {name: sql.parsing.parse(text, {}, "group") for name, text in texts.items()}
     partial, final = aggregation.operations_for(key, results, in_sql=texts)
     if not texts:
         return partial, final
     key_fields = tuple(map(lower, partial.key_fields))
-    parsed = {
-        name: replace(sql.parsing.parse(text, {}, "group"), key_fields=key_fields)
-        for name, text in texts.items()
-    }
+    parsed = {name: replace(plain[name], key_fields=key_fields) for name in plain}
     keys = partial.keys
     keying = KeyBy(
         "aggregate", function_of(final.key_names) if keys[1:] else next(iter(keys), None)

@@ -51,7 +51,7 @@ class WindowKeys(UsesSql, KeepsRows):
 def _hashable(value: Any) -> Any:
     """Return a key that is equal for values that SQL groups together."""
     if isinstance(value, dict):
-        value = [value[name] for name in sorted(value)]
+        value = [value[name] for name in sorted(value) if value[name] is not None]
     if isinstance(value, list | tuple):
         return tuple(map(_hashable, value))
     return value if value == value else "NaN"

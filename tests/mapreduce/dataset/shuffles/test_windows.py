@@ -105,10 +105,18 @@ def test_the_default_of_lag_keeps_its_type_in_a_group_without_values(default):
     assert repr(before) == repr([default, default])
 
 
+def test_the_default_of_lag_is_not_rounded_in_a_group_of_whole_numbers():
+    assert results("lag(x, 1, 0.5) over (partition by k)", k="ab", x=[20, 20.5]) == [0.5, 0.5]
+    prices = {"x": [Decimal(3), Decimal("2.25")], "p": [Decimal("19.99")] * 2}
+    assert results("lag(x, 1, p) over (partition by k)", k="ab", **prices) == prices["p"]
+
+
 def test_none_and_reordered_dicts_fit_a_key():
     days = [date(2024, 1, 1), None, date(2024, 5, 1)]
     assert results("count(*) over (partition by year(day))", day=days) == [2, 1, 2]
-    assert results("count(*) over (partition by k)", k=[{"a": 1, "b": 2}, {"b": 2, "a": 1}]) == [
+    assert results(
+        "count(*) over (partition by k)", k=[{"a": 1, "b": 2}, {"b": 2, "a": 1, "c": None}]
+    ) == [
         2,
         2,
     ]
@@ -216,7 +224,9 @@ def test_reuse_decides_ties_anew_after_an_earlier_file_is_added(capsys):
         (lambda ds: ds.filter("rank() over (partition by shop collate nocase) = 1"), "lower"),
         (lambda ds: ds.filter("sum(price) > 1"), "add OVER"),
         (lambda ds: ds.filter("sum(price) over () > 1", per_task=5), "no per_task"),
-        (lambda ds: ds.aggregate("shop", x="sum(price) over ()"), "an earlier with_columns"),
+        (lambda ds: ds.aggregate("shop", x="sum(price) over ()"), "before or after"),
+        (lambda ds: ds.aggregate("shop", x="sum($n)", values={"n": 1}), "takes no values"),
+        (lambda ds: ds.filter("sum(lag(day) over ()) over () > 1"), "can't be nested"),
         (lambda ds: ds.aggregate("shop", x="abs(price)"), "aggregate function"),
         (lambda ds: ds.aggregate("shop", x="cnt"), "count"),
         (lambda ds: ds.top(2, key="price", by="shop"), r"(?s)row_number.*reverse=True"),
