@@ -12,6 +12,7 @@ FILES = {
     "readings/1.csv": "city,celsius\nOslo,3.5\nRome,17\nOslo,4.5\n",
     "users.csv": "id,name,city\n17,Ann,Oslo\n18,Bo,Rome\n",
     "orders.jsonl": '{"user": 17, "item": "lamp", "price": 19.5}\n',
+    "clicks/1.jsonl": '{"user": "ann", "at_s": 100, "page": "/"}\n',
     "clicks/1.tsv": "ann\t100\t/\nann\t160\t/lamps\n",
     "countries.tsv": "ann\tNorway\n",
     "crawl/1.jsonl": '{"id": 1, "text": "To be or not to be"}\n{\n',

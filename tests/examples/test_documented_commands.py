@@ -50,7 +50,7 @@ def test_documented_example_command_succeeds_and_writes_output(
 def test_every_example_is_in_the_table_and_has_a_command() -> None:
     programs = {"demo.py", "near_duplicates.py", "convert_folder.py", "daily_sales.py"}
     examples = {path.name for path in EXAMPLES.glob("*.py")} - {"__init__.py", *programs}
-    assert len(examples) == 20
+    assert len(examples) == 21
     taught = {(source, Path(command.split()[0]).name) for source, command in COMMANDS}
     assert taught >= {("README.md", name) for name in examples}
     assert taught >= {(name, name) for name in examples}

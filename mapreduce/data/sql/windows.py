@@ -61,20 +61,16 @@ def grouped_operands(node: Node) -> list[Node]:
 def repeatable(tree: Node) -> str:
     """Change a tree as the module's docstring describes, and return its SQL."""
     for node in list(nodes(tree)):
-        name = node.get("function_name", "").lower()
-        if (
-            re.fullmatch(_BY_EXTREME, name)
-            and node.get("arguments", [])[1:]
-            and not _own_orders(node)
-        ):
-            _decide_in_argument(node["arguments"][1], "-" if "max" in name else "")
+        name, arguments = node.get("function_name", "").lower(), node.get("arguments", [])
+        if re.fullmatch(_BY_EXTREME, name) and len(arguments) > 1 and not _own_orders(node):
+            _decide_in_argument(arguments[1], "-" if "max" in name else "")
             name = ""  # The order of its rows no longer matters, unlike the extent of its frame.
-        if node["class"] == "WINDOW" and name in ("lag", "lead") and node.get("arguments", [])[2:]:
-            value, _, default = (text_of(part["expression"]) for part in node["arguments"][:3])
-            node["arguments"][0]["expression"] = _parsed(f"if(true, {value}, {default})")
+        if node["class"] == "WINDOW" and name in ("lag", "lead") and len(arguments) == 3:
+            value, _, default = (text_of(argument["expression"]) for argument in arguments)
+            arguments[0]["expression"] = _parsed(f"if(true, {value}, {default})")
         if node["class"] == "WINDOW" and name not in _OF_PEERS:
             _decide_in_window(node, name)
-        elif node["class"] == "FUNCTION" and _BY_ORDER.fullmatch(name) and "arguments" in node:
+        elif node["class"] == "FUNCTION" and _BY_ORDER.fullmatch(name) and arguments:
             node["order_bys"]["orders"] = _completed(node, [])
     return text_of(tree)
 

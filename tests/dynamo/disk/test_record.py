@@ -68,6 +68,7 @@ def test_malformed_record_with_a_valid_checksum_is_rejected() -> None:
         record.decode(zlib.crc32(body).to_bytes(4, "big") + body)
 
 
+@pytest.mark.slow
 @given(st.builds(Copy, st.text(), SIBLINGS))
 def test_record_with_a_value_is_never_surely_deleted(copy: Copy) -> None:
     assert not (record.is_surely_deleted(record.encode(copy)) and copy.siblings.values)

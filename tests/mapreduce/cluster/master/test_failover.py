@@ -351,6 +351,7 @@ class MyMapper(Mapper):
 """
 
 
+@pytest.mark.slow
 def test_rate_limit_outlives_a_master_and_a_worker(cluster, tmp_path):
     (log := tmp_path / "calls").touch()
     spec = job_spec("limited", reducers=0, split_bytes=len(TEXTS[0]))
