@@ -26,9 +26,8 @@ CALLERS = _paths(
     "mapreduce/api/", "mapreduce/dataset/", "mapreduce/hadoop/", "mapreduce/engine/usercode/"
 )
 """The packages that call the user's functions, which may be library functions like `numpy.load`."""
-PLUMBING = _paths(
-    *(f"mapreduce/engine/usercode/{name}/" for name in ("shipping", "executables", "settings"))
-)
+_PLUMBING_FOLDERS = "shipping", "executables", "settings", "file_use"
+PLUMBING = _paths(*(f"mapreduce/engine/usercode/{name}/" for name in _PLUMBING_FOLDERS))
 """The subpackages of `CALLERS` that open files for the engine rather than for the user."""
 DATA_PATH = _paths(
     "mapreduce/data/", "mapreduce/engine/shuffle/", "mapreduce/engine/tasks/", "mapreduce/executor/"
