@@ -18,6 +18,7 @@ import errno
 import os
 import re
 import struct
+import sys
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -112,7 +113,7 @@ class ValueFiles:
                 file.flush()
             if self._fsync and sync:
                 for file in files:
-                    if file.tell() < LARGE_BYTES and hasattr(os, "posix_fadvise"):
+                    if sys.platform == "linux" and file.tell() < LARGE_BYTES:
                         # Linux then writes the small files together, instead of one per fsync.
                         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
                 for file in files:
