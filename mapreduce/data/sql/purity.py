@@ -4,7 +4,7 @@ import functools
 import re
 from collections import defaultdict
 
-from mapreduce.data.sql.database import Node, nodes, query, receiver, statements
+from mapreduce.data.sql.database import Node, nodes, query, receiver, tree_of
 from mapreduce.data.sql.expression import Scope
 
 CLOCK_WORDS = ("current_date", "current_time", "current_timestamp", "localtime", "localtimestamp")
@@ -66,7 +66,7 @@ def _objection_to(function: str, scope: Scope) -> str | None:
         if kind == "macro":
             if any(word in macro.lower() for word in CLOCK_WORDS):
                 return CLOCK
-            if inner := objection(statements(f"select {macro}")[0]["select_list"][0], scope):
+            if inner := objection(tree_of(macro), scope):
                 return f"is a macro in which {inner}"
     return None
 

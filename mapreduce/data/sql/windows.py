@@ -7,7 +7,7 @@ integer in one group and float in another. So the values take the default's type
 
 import re
 
-from mapreduce.data.sql.database import Node, nodes, statements, text_of
+from mapreduce.data.sql.database import Node, nodes, text_of, tree_of
 from mapreduce.data.sql.expression import POSITION
 
 _BY_EXTREME = r"arg_?(min|max).*|(min|max)_by"
@@ -67,7 +67,7 @@ def repeatable(tree: Node) -> str:
             name = ""  # The order of its rows no longer matters, unlike the extent of its frame.
         if node["class"] == "WINDOW" and name in ("lag", "lead") and len(arguments) == 3:
             value, _, default = (text_of(argument["expression"]) for argument in arguments)
-            arguments[0]["expression"] = _parsed(f"if(true, {value}, {default})")
+            arguments[0]["expression"] = tree_of(f"if(true, {value}, {default})")
         if node["class"] == "WINDOW" and name not in _OF_PEERS:
             _decide_in_window(node, name)
         elif node["class"] == "FUNCTION" and _BY_ORDER.fullmatch(name) and arguments:
@@ -79,12 +79,7 @@ def _decide_in_argument(argument: Node, sign: str) -> None:
     """Let `arg_max` compare pairs of a value and a position. An ORDER BY would be quadratic."""
     value = text_of(argument["expression"])
     pair = f'case when ({value}) is not null then row({value}, {sign}"{POSITION}") end'
-    argument["expression"] = _parsed(pair)
-
-
-def _parsed(text: str) -> Node:
-    expression: Node = statements(f"select {text}")[0]["select_list"][0]
-    return expression
+    argument["expression"] = tree_of(pair)
 
 
 def _decide_in_window(window: Node, name: str) -> None:
