@@ -47,7 +47,13 @@ from mapreduce.engine.plan.specs import (
     StepSpec,
 )
 from mapreduce.engine.processes import inheritance
-from mapreduce.engine.usercode import async_mappers, calling, functions, method_checks, preloading
+from mapreduce.engine.usercode import (
+    async_mappers,
+    calling,
+    functions,
+    method_checks,
+    preloading,
+)
 from mapreduce.engine.usercode.executables import streaming
 from mapreduce.engine.usercode.isolation import program_seeds
 from mapreduce.engine.usercode.isolation.program_seeds import FirstSeeds
@@ -55,7 +61,7 @@ from mapreduce.engine.usercode.shipping import items, loading, pickling, sidefil
 from mapreduce.errors import InputMissing, JobError
 from mapreduce.executor.templates import early
 from mapreduce.features.checks import check_spec
-from mapreduce.features.environments import lookups, masking, program_secrets, variables
+from mapreduce.features.environments import masking, program_secrets, variables
 from mapreduce.features.environments import requirements as requirements_file
 from mapreduce.runners import dispatch, result_inputs
 from mapreduce.runners.result import OutputKind, Progress, RunResult, warn_of_modules
@@ -432,13 +438,13 @@ class Job:
             code, libraries=preloading.of_program(), pipeline=plan_version.record()
         )
         if not same_machine:
-            code = msgspec.structs.replace(code, program_variables=lookups.set_by_program())
+            code = msgspec.structs.replace(code, program_variables=variables.set_by_program())
         names = self.input_format, "pickle" if as_objects else self.output_format
         spec = self._with_files(self._build_spec(code, sources, output, *names), sources)
         steps = (msgspec.structs.replace(s, seeds=own) for s, own in zip(spec.steps, seeds))
         spec = msgspec.structs.replace(spec, steps=tuple(steps))
         if env:
-            from mapreduce.features.own_modules import env_reads  # lazy: few jobs need it
+            from mapreduce.engine.usercode.own_modules import env_reads  # lazy: few jobs need it
 
             masking.warn_of_short(env)
             env_reads.warn(pickling.own_modules(imports_all, self._sent_modules()), env)
@@ -583,14 +589,14 @@ def _check_param_names(params: Iterable[object]) -> None:
 def _dependencies(depends_on: object) -> tuple[Dependency, ...]:
     if isinstance(depends_on, tuple) and not depends_on:
         return ()
-    from mapreduce.features.reuse.code import dependencies  # lazy: few jobs need it
+    from mapreduce.engine.usercode.fingerprints import dependencies  # lazy: few jobs need it
 
     return dependencies.current_dependencies(depends_on)
 
 
 def _compared(code: list[Any], by_value: Set[str], **job: Any) -> Compared:
     # Imported lazily, because commands do not need it.
-    from mapreduce.features.own_modules.submitter_checksums import compared
+    from mapreduce.engine.usercode.own_modules.submitter_checksums import compared
 
     return compared(code, by_value, **job)
 

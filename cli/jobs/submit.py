@@ -26,7 +26,7 @@ from dynamo.errors import DynamoError, RequestError
 from dynamo.system import lookup
 from mapreduce.cluster import records
 from mapreduce.engine.scheduling.tasknames import parse_task
-from mapreduce.features.environments import masking
+from mapreduce.engine.usercode import secrets
 from mapreduce.features.environments.masked_output import data_output, masked_output
 from mapreduce.features.report.record import JobRecord, of_reply
 from mapreduce.runners.cluster import local_inputs, outages, polling
@@ -239,7 +239,7 @@ def replay(
                     click.echo(f"{_shown(key)}\t{_shown(value)}", output)
                     count += 1
     except DynamoError as error:
-        message = masking.masked_error(with_notes(str(error), error), env)
+        message = secrets.masked_error(with_notes(str(error), error), env)
         raise CommandError(
             message, exit_code=2 if isinstance(error, RequestError) else 1
         ) from error

@@ -26,6 +26,7 @@ from mapreduce.engine.processes import scratch, task_limits
 from mapreduce.engine.processes.worker_limits import UNLIMITED, WorkerLimits
 from mapreduce.engine.scheduling.events import AttemptId
 from mapreduce.engine.tasks.progress import STATUS_CHARACTERS, AttemptProgress
+from mapreduce.engine.usercode import secrets
 from mapreduce.executor import sandboxed_installing
 from mapreduce.executor.messages import ChildConfig
 from mapreduce.executor.prefetch import STUCK_S, PrefetchWindow
@@ -163,7 +164,7 @@ class Executor:
         """Return the end of the output that each running attempt has printed so far."""
         with self._lock:
             return {
-                id: masking.masked(
+                id: secrets.masked(
                     attempt.installer_output + process.printed, attempt.subjob.spec.env
                 )
                 for id, attempt in self._running.items()
@@ -415,7 +416,7 @@ class Executor:
     def _save_progress(self, progress: AttemptProgress) -> None:
         with self._lock:
             if running := self._running.get(progress.attempt):
-                status = masking.masked(progress.status, running.subjob.spec.env)
+                status = secrets.masked(progress.status, running.subjob.spec.env)
                 status = status[:STATUS_CHARACTERS]
                 self._progress[progress.attempt] = msgspec.structs.replace(progress, status=status)
                 if progress.is_installing != running.is_installing:

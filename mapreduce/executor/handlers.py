@@ -28,6 +28,8 @@ from mapreduce.engine.processes.worker_limits import UNLIMITED, WorkerLimits
 from mapreduce.engine.tasks import attempts
 from mapreduce.engine.tasks.attempt_context import AttemptContext, AttemptEnvironment, Selection
 from mapreduce.engine.tasks.progress import ProgressReporter
+from mapreduce.engine.usercode import secrets
+from mapreduce.engine.usercode.fingerprints.prints import seeds_of
 from mapreduce.engine.usercode.isolation.working_folder import current_folder
 from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.errors import JobError
@@ -39,7 +41,7 @@ from mapreduce.features.outcomes import FullResult
 from mapreduce.features.rate_limits import sites
 from mapreduce.features.rate_limits.schedule import Reserve
 from mapreduce.features.remembering import places
-from mapreduce.features.reuse.code.messages import FingerprintTask, LookTask, seeds_of
+from mapreduce.features.reuse.messages import FingerprintTask, LookTask
 from mapreduce.features.skipping.record_ranges import SomeRecords, all_records
 from mapreduce.features.skipping.selection import SelectedTask
 
@@ -105,7 +107,7 @@ def _run_map_or_reduce(
         loaded.code.task(subjob, task_spec) as program,
         attempts.open_attempt(subjob, task_spec, program, environment, selection) as task,
     ):
-        task.context._engine.hide_secrets = functools.partial(masking.masked, env=env)
+        task.context._engine.hide_secrets = functools.partial(secrets.masked, env=env)
         task.context._engine.waited_s = sites.waits.stopwatch()
         with (
             loaded.recorder.task(
@@ -122,7 +124,7 @@ def _run_map_or_reduce(
         if operations := task.context._engine.rejecting_all:
             reads = replace(reads, never=f"{min(operations)} rejected all items of a task")
         elif subjob.spec.protects_output and (loss := heavy_loss(done.sightings.values())):
-            reads = replace(reads, never=masking.masked(loss, env))
+            reads = replace(reads, never=secrets.masked(loss, env))
         result = FullResult(**asdict(done), reads=reads, isolation=loaded.code.cost)
         result = host.meter.completed(result, task)
         warnings = loaded.warnings() + masking.counter_warnings(task.context.counters, env)
@@ -193,7 +195,7 @@ def _install(host: Host, subjob: SubjobSpec, task: InstallTask) -> FullResult:
 
 
 def _fingerprint(host: Host, subjob: SubjobSpec, task: FingerprintTask | LookTask) -> FullResult:
-    from mapreduce.features.reuse.code import task as fingerprinting  # few runs need it
+    from mapreduce.features.reuse import code_tasks as fingerprinting  # few runs need it
 
     loaded = host.load()
     with loaded.code.task(subjob, task) as program:

@@ -14,21 +14,21 @@ from mapreduce.data.inputs import Files
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.plan.specs import JobSpec, SubjobSpec
+from mapreduce.engine.usercode import lookups
+from mapreduce.engine.usercode.fingerprints.recording import Recorder
 from mapreduce.engine.usercode.isolation import pools
 from mapreduce.engine.usercode.isolation.per_process import Keep
 from mapreduce.engine.usercode.isolation.taskcode import LoadedOnce, TaskCode
+from mapreduce.engine.usercode.own_modules import beside, log_records
 from mapreduce.engine.usercode.shipping import loading, recursion, sidefiles, stored_code
 from mapreduce.engine.usercode.shipping.ownership import forget_modules
 from mapreduce.engine.usercode.shipping.shadowing import shadowed_by
 from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.errors import JobError
 from mapreduce.features.diagnostics.reloads import ReloadWatch
-from mapreduce.features.environments import lookups
-from mapreduce.features.own_modules import beside, log_records
-from mapreduce.features.reuse.code.recording import Recorder
 
 if TYPE_CHECKING:
-    from mapreduce.features.own_modules.comparison import Comparison
+    from mapreduce.engine.usercode.own_modules.comparison import Comparison
 
 T = TypeVar("T")
 
@@ -69,7 +69,7 @@ class Loaded:
     @functools.cached_property
     def libraries(self) -> dict[str, str]:
         """The versions of the libraries that the code uses."""
-        from mapreduce.features.reuse.code.steps import libraries_of  # slow to import
+        from mapreduce.engine.usercode.fingerprints.steps import libraries_of  # slow to import
 
         return libraries_of(self.code.program)
 
@@ -82,7 +82,7 @@ def comparison_for(spec: JobSpec) -> "Comparison | None":
     if not spec.code.compared.checksums:
         return None
     # Imported lazily, because many jobs have no modules of their own.
-    from mapreduce.features.own_modules.comparison import Comparison
+    from mapreduce.engine.usercode.own_modules.comparison import Comparison
 
     return Comparison(spec)
 
@@ -116,7 +116,9 @@ def load_in_pool(
 def _loader(values_path: str, load: Callable[[], Any], stack: contextlib.ExitStack) -> Loader:
     if not values_path:
         return Loader(load)
-    from mapreduce.features.own_modules import task_values  # many jobs have no modules of their own
+    from mapreduce.engine.usercode.own_modules import (
+        task_values,  # many jobs have no modules of their own
+    )
 
     values = stack.enter_context(contextlib.closing(task_values.ProgramValues(values_path)))
     return Loader(functools.partial(values.load, load), values.check_tables)

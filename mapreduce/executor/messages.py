@@ -14,8 +14,9 @@ from mapreduce.engine.plan.specs import (
     SubjobSpec,
 )
 from mapreduce.engine.processes.worker_limits import WorkerLimits
+from mapreduce.engine.usercode.kept import KeptFunction
 from mapreduce.features.environments.requirements import InstallTask
-from mapreduce.features.reuse.code.messages import FingerprintTask, LookTask
+from mapreduce.features.reuse.messages import FingerprintTask, LookTask
 from mapreduce.features.skipping.selection import SelectedTask
 
 IDLE_EXIT = 75
@@ -49,14 +50,6 @@ class Resume(msgspec.Struct, frozen=True, tag=True):
     """Tells an idle child that a new run begins. It repeats `Rested` to show that it is alive."""
 
     config: ChildConfig
-
-
-class KeptFunction(msgspec.Struct, frozen=True):
-    """A function with `per_process(keep=True)`."""
-
-    name: str
-    package: str = ""
-    """The package that both defined and decorated the function, or ""."""
 
 
 class Rested(msgspec.Struct, frozen=True):

@@ -34,13 +34,13 @@ from mapreduce.engine.processes.worker_limits import BindMount
 from mapreduce.engine.runs import killed_tasks
 from mapreduce.engine.scheduling.events import AttemptId
 from mapreduce.engine.tasks.progress import AttemptProgress
+from mapreduce.engine.usercode import secrets
 from mapreduce.executor import launching
 from mapreduce.executor.child_channel import ChildChannel
 from mapreduce.executor.launching import Origin
 from mapreduce.executor.messages import ChildConfig, Rest, Rested, Resume
 from mapreduce.executor.templates import pool
 from mapreduce.features.diagnostics.usage_watch import UsageWatch
-from mapreduce.features.environments import masking
 from mapreduce.features.outcomes import Outcome
 
 _ERROR_LENGTH = 64 << 10
@@ -408,7 +408,7 @@ class TaskProcess:
     def _failed(self, attempt: AttemptId, error: str) -> Outcome:
         self._tail.read()
         env = self._subjob.spec.env if self._subjob else {}
-        if printed := masking.masked(self._tail.text(), env)[-_SHOWN_BYTES:]:
+        if printed := secrets.masked(self._tail.text(), env)[-_SHOWN_BYTES:]:
             error += f"; its last output:\n{printed}"
         return Outcome(
             attempt=attempt,

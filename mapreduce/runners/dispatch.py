@@ -10,10 +10,10 @@ from mapreduce.data.inputs import url_variables
 from mapreduce.data.locations import with_home
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.processes import inheritance
+from mapreduce.engine.usercode.own_modules import beside
 from mapreduce.engine.usercode.shipping import recursion
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.errors import JobError
-from mapreduce.features.own_modules import beside
 from mapreduce.features.rate_limits import sites
 from mapreduce.features.remembering import places
 from mapreduce.runners import display
@@ -96,7 +96,7 @@ def _beside_program(
     if spec.code.kind == "pickle" and runner != "spark":
         return beside.offered(spec, is_inline=runner == "inline")
     if spec.code.compared.modules:
-        from mapreduce.features.own_modules import edits  # few jobs need it
+        from mapreduce.engine.usercode.own_modules import edits  # few jobs need it
 
         edits.check(spec.code.compared.modules)
     return contextlib.nullcontext((spec, lambda: None))

@@ -44,9 +44,9 @@ from mapreduce.errors import JobError, JobFailed
 from mapreduce.features.checks import check_spec
 from mapreduce.features.outcomes import FullResult
 from mapreduce.features.report.reporter import FullReporter
-from mapreduce.features.reuse.code.messages import Query
 from mapreduce.features.reuse.effects import fingerprinting
 from mapreduce.features.reuse.local.cache_folder import CacheFolder
+from mapreduce.features.reuse.messages import Query
 from mapreduce.features.reuse.requests import FingerprintCode, Look, Resources, UseCache
 from mapreduce.features.reuse.reuser import Reuser
 from mapreduce.runners.local.auxiliary_tasks import in_a_process

@@ -26,9 +26,9 @@ from mapreduce.engine.plan.notes import DELETED, Note
 from mapreduce.engine.plan.reject_limit import REJECTED_COUNTER
 from mapreduce.engine.scheduling.status import JobStatus
 from mapreduce.engine.usercode.current import RETRIES_COUNTER
+from mapreduce.engine.usercode.own_modules import OWN_MODULES
 from mapreduce.errors import JobError
 from mapreduce.features.outcomes import HotLine
-from mapreduce.features.own_modules import OWN_MODULES
 from mapreduce.features.report.summary import SkippedRecord, Summary
 from mapreduce.features.reuse.wording import explains_rerun
 from mapreduce.runners.output_decoder import OutputDecoder

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from mapreduce.features.reuse.code.named import MAX_FILES
+from mapreduce.engine.usercode.fingerprints.named import MAX_FILES
 from tests.integration.job_cluster import HeldJob, JobCluster
 
 BULK_BYTES = 1 << 16

@@ -34,7 +34,7 @@ HARMLESS = {
     "mapreduce/engine/processes/scratch.py": "checks whether its own folder is left over",
     "mapreduce/executor/process.py": "replaces a process whose folders are gone",
     "mapreduce/features/environments/installers.py": "looks for the settings of pip and uv",
-    "mapreduce/features/reuse/code/named.py": "guesses which strings in the code are paths",
+    "mapreduce/engine/usercode/fingerprints/named.py": "guesses which strings are paths",
 }
 """The files in which the answer does not decide what is read, kept or deleted, and why not."""
 

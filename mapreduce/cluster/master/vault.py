@@ -24,9 +24,9 @@ from gevent.lock import Semaphore
 from mapreduce.cluster.master.stored.decisions import Decisions
 from mapreduce.data.inputs import url_variables
 from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.usercode.fingerprints.prints import CodePrint
 from mapreduce.errors import JobError
 from mapreduce.features.environments import variables
-from mapreduce.features.outcomes import CodePrint
 
 _VALUES = "env:"
 _KEY = "env-key"

@@ -26,9 +26,9 @@ CALLERS = _paths(
     "mapreduce/api/", "mapreduce/dataset/", "mapreduce/hadoop/", "mapreduce/engine/usercode/"
 )
 """The packages that call the user's functions, which may be library functions like `numpy.load`."""
-_PLUMBING_FOLDERS = "shipping", "executables", "settings", "file_use"
-PLUMBING = _paths(*(f"mapreduce/engine/usercode/{name}/" for name in _PLUMBING_FOLDERS))
-"""The subpackages of `CALLERS` that open files for the engine rather than for the user."""
+_PLUMBING_NAMES = "shipping executables settings file_use own_modules fingerprints kept lookups"
+PLUMBING = _paths(*(f"mapreduce/engine/usercode/{name}" for name in _PLUMBING_NAMES.split()))
+"""The parts of `CALLERS` that open files for the engine rather than for the user."""
 DATA_PATH = _paths(
     "mapreduce/data/", "mapreduce/engine/shuffle/", "mapreduce/engine/tasks/", "mapreduce/executor/"
 )
@@ -37,7 +37,7 @@ PER_PROCESS, AWAITING = _paths(
     "mapreduce/engine/usercode/isolation/per_process.py", "mapreduce/engine/usercode/awaiting.py"
 )
 _TASK_RESOURCES = PER_PROCESS, *_paths("mapreduce/engine/usercode/task_context.py")
-_WRAPPERS = _paths("mapreduce/features/own_modules/file_guard.py")
+_WRAPPERS = _paths("mapreduce/engine/usercode/own_modules/file_guard.py")
 """The modules that, like a library, open files for their callers."""
 _NOT_FOR_DATA = ("importlib", "zipimport", "/linecache.py", "/pkgutil.py", "/fsspec/asyn.py")
 """Library modules that open source files or server settings, rather than the user's data."""

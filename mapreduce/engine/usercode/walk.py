@@ -12,7 +12,7 @@ A subclass looks into the values of the named variables, and enters the code tha
 own_modules.search.Search       checksums or pickles the values, to send them to tasks
 isolation.codestate.CodeState   pickles them, to undo a task's changes
 isolation.named_generators      looks for random generators, to seed them
-reuse.code.reach.Reach          digests them, for fingerprints
+fingerprints.reach.Reach        digests them, for fingerprints
 """
 
 import functools

@@ -21,11 +21,11 @@ import msgspec
 
 from mapreduce.engine.processes import killing, scratch
 from mapreduce.engine.processes.launched import Ending
+from mapreduce.engine.usercode.fingerprints import loaded_libraries
 from mapreduce.engine.usercode.isolation import installed
 from mapreduce.executor import child
 from mapreduce.executor.messages import IDLE_EXIT
 from mapreduce.executor.templates.messages import DESCRIPTORS, PACKET_BYTES, Request
-from mapreduce.features.reuse.code import loaded_libraries
 
 IDLE_S = 300.0
 

@@ -17,10 +17,10 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from mapreduce.engine.processes.inherited_state import settings
+from mapreduce.engine.usercode.kept.kept_results import KeptResults
 from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.executor.loaded_code import CodeLoader
 from mapreduce.executor.messages import Rested
-from mapreduce.executor.warm.kept_results import KeptResults
 from mapreduce.features.outcomes import Outcome
 
 LARGE_BYTES = 512 << 20

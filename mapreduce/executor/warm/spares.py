@@ -22,7 +22,7 @@ from mapreduce.executor.process import TaskProcess
 from mapreduce.executor.templates.pool import end_templates
 
 if TYPE_CHECKING:
-    from mapreduce.executor.warm.uses import Uses
+    from mapreduce.engine.usercode.kept.uses import Uses
 
 IDLE_S = 300.0
 """A process waits this long for the next run."""
@@ -98,7 +98,7 @@ class Spares:
 
     @functools.cached_property
     def _uses(self) -> "Uses":
-        from mapreduce.executor.warm.uses import Uses  # slow to import
+        from mapreduce.engine.usercode.kept.uses import Uses  # slow to import
 
         return Uses(self._program)
 

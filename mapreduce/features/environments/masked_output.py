@@ -14,7 +14,7 @@ import threading
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, TextIO
 
-from mapreduce.features.environments.masking import masked
+from mapreduce.engine.usercode.secrets import masked
 
 POLL_S = 0.05
 _BLOCK_BYTES = 1 << 20

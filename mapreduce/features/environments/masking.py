@@ -2,25 +2,16 @@
 
 Text leaves a task in four ways, and each is masked in one place:
 
-    its result                  `result`, where the attempt ends (`mapreduce.executor.handlers`)
-    its error                   `masked_error`, where it becomes text (`mapreduce.executor.child`)
+    its result                  `result`, where the attempt ends (`executor.handlers`)
+    its error                   `secrets.masked_error`, where it becomes text (`executor.child`)
     its status                  by the executor
     what it prints              by the executor, or else by the module `masked_output`
-
-A long value is hidden wherever it occurs. A short one, such as "1", also occurs by chance, so it is
-hidden only as a whole word, and only in text from user code: "line 1" and "task 1" stay readable.
-
-This guards against accidents, such as a URL with a token in a traceback. Code that wants to reveal
-a value can: it may encode it, or write it to its output.
 """
 
 import functools
-import json
-import re
 import sys
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import TypeVar
-from urllib.parse import quote, quote_plus
 
 import msgspec
 from msgspec.structs import replace
@@ -28,60 +19,10 @@ from msgspec.structs import replace
 from mapreduce.engine.plan import options
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.plan.specs import StepSpec
+from mapreduce.engine.usercode.secrets import MASK, MIN_LENGTH, is_short, masked, masked_ours
 from mapreduce.features.outcomes import FullResult, Outcome
 
 S = TypeVar("S", bound=msgspec.Struct)
-Span = tuple[int, int]
-
-MASK = "***"
-MIN_LENGTH = 4
-"""The minimum length of a value that is masked anywhere. Shorter ones must be whole words."""
-MIN_PART_LENGTH = 12
-"""The minimum length of a secret's prefix or suffix that is masked too.
-
-Messages and logs truncate long strings, and `reprlib` keeps this many characters.
-"""
-_OURS_IN_ERRORS = r"""(?mx)
-    ^([ |]+) File\ ".*",\ line\ \d+ (,\ in\ .* (\n\1\ \ .*)*)?  # a frame, with its line of code
-    | \([^()\n]+,\ line\ \d+\)                                  # the place of a function
-    | ',\ byte\ [\d,]+                                          # a place in an input
-    | (exited\ with\ status | killed\ by\ signal)\ \d+          # the end of a program
-    | [\d.,]+\ [KMGT]iB                                         # a limit
-    """
-"""Matches the engine-generated parts of an error, in which short values are not masked.
-
-Everything else may come from user code, because engine messages quote keys and items.
-"""
-
-
-def masked(text: str, env: Mapping[str, str]) -> str:
-    """Replace the values of `env` with `MASK` in a string that came from user code.
-
-    >>> masked("GET /?key=a%2Fb+cd failed", {"KEY": "a/b cd"})
-    'GET /?key=*** failed'
-    >>> masked("123 {'PIN': '123'} 1234", {"PIN": "123"})
-    "*** {'PIN': '***'} 1234"
-    """
-    return _hidden(text, [*_long_spans(text, env), *_short_spans(text, env)])
-
-
-def masked_ours(text: str, env: Mapping[str, str]) -> str:
-    """Mask the values of `env` in an engine-generated string, except for very short values.
-
-    >>> masked_ours("task 1 has read /sesame", {"DEBUG": "1", "WORD": "sesame"})
-    'task 1 has read /***'
-    """
-    return _hidden(text, _long_spans(text, env))
-
-
-def masked_error(text: str, env: Mapping[str, str]) -> str:
-    """Mask the values of `env` in an error message, keeping line numbers and offsets readable.
-
-    >>> masked_error("in Sum.reduce (sum.py, line 1), at the key 1", {"DEBUG": "1"})
-    'in Sum.reduce (sum.py, line 1), at the key ***'
-    """
-    users = re.sub(_OURS_IN_ERRORS, lambda ours: " " * len(ours[0]), text) if env else text
-    return _hidden(text, [*_long_spans(text, env), *_short_spans(users, env)])
 
 
 def masked_step(step: StepSpec, env: Mapping[str, str]) -> StepSpec:
@@ -161,7 +102,7 @@ def warn_of_short(env: Mapping[str, str]) -> None:
     The warning is not a note of the run, because other users can read those.
     """
     for name, value in env.items():
-        if _is_short(value):
+        if is_short(value):
             _warn_once(name)
 
 
@@ -177,65 +118,3 @@ def _warn_once(name: str) -> None:
 
 def _changed(struct: S, **changes: Callable[[str], str]) -> S:
     return replace(struct, **{name: to(getattr(struct, name)) for name, to in changes.items()})
-
-
-def _hidden(text: str, spans: Iterable[Span]) -> str:
-    """Replace each span of the text with `MASK`, merging spans that overlap or touch."""
-    parts: list[str] = []
-    end = None
-    for start, stop in sorted(spans):
-        if end is None or start > end:
-            parts += text[end:start], MASK
-        end = max(end or 0, stop)
-    return "".join([*parts, text[end:]])
-
-
-def _is_short(value: str) -> bool:
-    return 0 < len(value.strip()) < MIN_LENGTH
-
-
-def _short_spans(text: str, env: Mapping[str, str]) -> Iterator[Span]:
-    r"""Yield the spans where short values occur as whole words, also after an escape like \n."""
-    for value in filter(_is_short, env.values()):
-        for form in set(_forms(value.strip())):
-            word = rf"(?:(?<!\w)|(?<=\\[nrt])){re.escape(form)}(?!\w)"
-            yield from (match.span() for match in re.finditer(word, text))
-
-
-def _long_spans(text: str, env: Mapping[str, str]) -> Iterator[Span]:
-    """Yield the spans where long values, or their prefixes or suffixes, occur in the text."""
-    backwards = text[::-1]
-    for value in env.values():
-        for form in _long_forms(value):
-            yield from _beginnings(form, text)
-            for start, stop in _beginnings(form[::-1], backwards):
-                yield len(text) - stop, len(text) - start
-
-
-def _beginnings(form: str, text: str) -> Iterator[Span]:
-    """Yield the spans that match `form`, or at least its first `MIN_PART_LENGTH` characters.
-
-    >>> list(_beginnings("0123456789abcdef", "0123456789a, 0123456789abc..."))
-    [(13, 26)]
-    """
-    head = form[:MIN_PART_LENGTH]
-    start = text.find(head)
-    while start >= 0:
-        rest = text[start : start + len(form)]
-        differences = (index for index, (a, b) in enumerate(zip(form, rest)) if a != b)
-        stop = start + next(differences, len(rest))
-        yield start, stop
-        start = text.find(head, stop)
-
-
-@functools.lru_cache(256)
-def _long_forms(value: str) -> set[str]:
-    """Return the plain and escaped forms of a value and its lines, omitting short ones."""
-    texts = {value, *map(str.strip, value.splitlines())}
-    return {form for text in texts if len(text) >= MIN_LENGTH for form in _forms(text)}
-
-
-def _forms(text: str) -> tuple[str, ...]:
-    """Return the string itself and its escaped forms in Python, JSON and URLs."""
-    escaped = repr(text)[1:-1], repr(text.encode())[2:-1], json.dumps(text)[1:-1]
-    return text, *escaped, quote(text), quote(text, safe=""), quote_plus(text)

@@ -13,6 +13,7 @@ import os
 import re
 from collections.abc import Iterable, Iterator, Mapping
 
+from mapreduce.engine.processes.inheritance import variables_at_start
 from mapreduce.errors import JobError
 
 Declared = Mapping[str, object] | Iterable[str]
@@ -119,3 +120,9 @@ def fingerprint(values: Mapping[str, str]) -> str:
 @functools.lru_cache(16)
 def _slow_digest(text: str) -> str:
     return hashlib.scrypt(text.encode(), salt=b"mapreduce env", n=1 << 14, r=8, p=1, dklen=32).hex()
+
+
+def set_by_program() -> tuple[str, ...]:
+    """Return the variables that this process has set since it began, and that `env` accepts."""
+    changed = os.environ.copy().items() - variables_at_start().items()
+    return tuple(sorted(name for name, _ in changed if is_allowed(name)))

@@ -5,6 +5,3 @@ places        decides which folder a place means in this process, and refuses un
 folders       reads and writes whole files: on the local disk, in the store, or at a URL
 answer_files  the stored format: the name and the content of an answer's file
 """
-
-FOLDER_SUFFIX = ".answers"
-"""The end of the name of each folder with a function's answers. Reuse ignores these folders."""

@@ -27,8 +27,8 @@ from dynamo.system import lookup
 from mapreduce.data.locations import KEYS, check_not_collapsed, is_url, links, with_home
 from mapreduce.engine.plan.specs import Code, JobSpec
 from mapreduce.engine.plan.task_errors import FinalError
+from mapreduce.engine.usercode.fingerprints.prints import ANSWERS_SUFFIX
 from mapreduce.errors import JobError
-from mapreduce.features.remembering import FOLDER_SUFFIX
 
 if TYPE_CHECKING:
     from mapreduce.features.remembering.folders import Folder
@@ -67,7 +67,7 @@ def resolve(given: str, function: FunctionType) -> Place:
     if not is_url(parent):
         parent = os.path.abspath(with_home(parent))  # noqa: PTH100 - the store allows no ".."
     name = function.__qualname__
-    folder = posixpath.join(parent, re.sub("[<>]", "", name) + FOLDER_SUFFIX)
+    folder = posixpath.join(parent, re.sub("[<>]", "", name) + ANSWERS_SUFFIX)
     place = Place(function.__module__, name, given, folder)
     # A task may import the function's module in another current folder than the program did.
     return place._replace(folder=current_site().code.answer_folders.get(place.key, folder))

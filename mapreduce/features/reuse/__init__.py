@@ -9,7 +9,8 @@ fingerprints  computes the fingerprints of tasks and of whole subjobs
 versions      detects changes to input files
 reads         detects changes to the other files, libraries and values that tasks have used
 older_code    decides which results `reuse_despite_changes` may keep
-code          fingerprints the job's code, in a task process
+code_tasks, messages
+              the tasks that fingerprint the job's code with `usercode.fingerprints`
 local, cluster
               the cache implementations, in a local folder and in a cluster's store
 requests      the requests that reuse makes to a run's driver

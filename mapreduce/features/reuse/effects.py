@@ -24,9 +24,9 @@ from mapreduce.engine.scheduling.usage import Usage
 from mapreduce.engine.shuffle.pieces import Piece
 from mapreduce.engine.tasks import piece_copies
 from mapreduce.features.outcomes import FullResult
-from mapreduce.features.reuse.code.messages import FingerprintTask, LookTask, Query
 from mapreduce.features.reuse.contract import Finished, Wanted
 from mapreduce.features.reuse.fingerprints import digest
+from mapreduce.features.reuse.messages import FingerprintTask, LookTask, Query
 from mapreduce.features.reuse.requests import Resources
 
 T = TypeVar("T")

@@ -27,8 +27,8 @@ from mapreduce.data.outputs.parts import portion_id
 from mapreduce.engine.plan import options
 from mapreduce.engine.runs.run import Run
 from mapreduce.engine.runs.subjob import Subjob, TaskLayout
+from mapreduce.engine.usercode.fingerprints.prints import CodePrint, StepPrints
 from mapreduce.features.environments import variables
-from mapreduce.features.outcomes import CodePrint, StepPrints
 from mapreduce.features.reuse.versions import FileVersion, derived_for
 
 HARMLESS = {

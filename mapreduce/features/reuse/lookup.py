@@ -23,12 +23,13 @@ from mapreduce.engine.runs.run import Run
 from mapreduce.engine.runs.subjob import Subjob, TaskLayout, WholeSubjob
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.engine.usercode.file_use import files
-from mapreduce.features.outcomes import FullResult, Reads, StepPrints
+from mapreduce.engine.usercode.fingerprints import changes
+from mapreduce.engine.usercode.fingerprints.prints import Reads, StepPrints
+from mapreduce.features.outcomes import FullResult
 from mapreduce.features.reuse import effects, fingerprints, older_code, reasons, versions
-from mapreduce.features.reuse.code import changes
-from mapreduce.features.reuse.code.messages import Query
 from mapreduce.features.reuse.contract import Wanted
 from mapreduce.features.reuse.fingerprints import Recipe, TaskPrints, digest
+from mapreduce.features.reuse.messages import Query
 from mapreduce.features.reuse.reads import Checker
 from mapreduce.features.reuse.requests import FingerprintCode, Look, Resources, UseCache
 from mapreduce.features.reuse.rewritten import Rewritten

@@ -10,9 +10,14 @@ from collections.abc import Set
 from msgspec.structs import replace
 
 from mapreduce.engine.usercode.file_use.files import has_py_suffix
+from mapreduce.engine.usercode.fingerprints.prints import (
+    DECLARED,
+    VARIABLE,
+    CodePrint,
+    StepPrints,
+    checksum,
+)
 from mapreduce.engine.usercode.settings.table import SETTINGS
-from mapreduce.features.outcomes import CodePrint, StepPrints
-from mapreduce.features.reuse.code.messages import DECLARED, VARIABLE, checksum
 
 _SETTINGS = {setting.name for setting in SETTINGS}
 

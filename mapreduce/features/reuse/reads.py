@@ -22,9 +22,7 @@ from msgspec.structs import replace
 
 from mapreduce.engine.runs.run import Run
 from mapreduce.engine.usercode.file_use.files import has_py_suffix
-from mapreduce.features.outcomes import CodePrint, Reads, StepPrints
-from mapreduce.features.reuse import effects
-from mapreduce.features.reuse.code.messages import (
+from mapreduce.engine.usercode.fingerprints.prints import (
     ANY,
     ARGUMENTS,
     COPIED,
@@ -33,10 +31,14 @@ from mapreduce.features.reuse.code.messages import (
     SEED,
     SIDE_FILE,
     TOO_MANY,
-    Query,
+    CodePrint,
+    Reads,
+    StepPrints,
     seeds_of,
 )
+from mapreduce.features.reuse import effects
 from mapreduce.features.reuse.fingerprints import digest
+from mapreduce.features.reuse.messages import Query
 from mapreduce.features.reuse.requests import Resources
 from mapreduce.features.skipping.selection import LIMITS, limits_of
 

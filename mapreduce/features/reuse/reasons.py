@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from mapreduce.features.outcomes import CodePrint
+from mapreduce.engine.usercode.fingerprints.prints import CodePrint
 from mapreduce.features.reuse.fingerprints import Recipe
 from mapreduce.features.reuse.wording import FIRST_RUN
 

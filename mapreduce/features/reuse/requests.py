@@ -7,9 +7,9 @@ from typing import Generic, NamedTuple, TypeVar
 from dynamo.store import Store
 from mapreduce.engine.runs.procedures import Request
 from mapreduce.engine.runs.run import Run
-from mapreduce.features.outcomes import Reads, StepPrints
-from mapreduce.features.reuse.code.messages import Query
+from mapreduce.engine.usercode.fingerprints.prints import Reads, StepPrints
 from mapreduce.features.reuse.contract import Cache
+from mapreduce.features.reuse.messages import Query
 
 T = TypeVar("T")
 

@@ -17,10 +17,10 @@ from mapreduce.engine.runs.procedures import Procedure, Steps
 from mapreduce.engine.runs.run import End, Run
 from mapreduce.engine.runs.subjob import Subjob, TaskLayout, WholeSubjob
 from mapreduce.engine.scheduling.events import AttemptId, AttemptWon, JobState, OutputLost, TaskId
+from mapreduce.engine.usercode.fingerprints.prints import CURRENT, Reads
 from mapreduce.errors import JobError
-from mapreduce.features.outcomes import FullResult, Reads
+from mapreduce.features.outcomes import FullResult
 from mapreduce.features.reuse import effects, report
-from mapreduce.features.reuse.code.messages import CURRENT
 from mapreduce.features.reuse.contract import KEPT_S, Finished
 from mapreduce.features.reuse.lookup import Found, LastRun, Lookup, Record, label, prepared
 from mapreduce.features.reuse.reads import Paths, Total

@@ -18,10 +18,10 @@ from dynamo.system.interrupts import OneLineInterrupt
 from mapreduce.cluster import unnamed
 from mapreduce.data.locations import is_uploaded
 from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.usercode.own_modules import edits
 from mapreduce.engine.usercode.shipping import recursion
 from mapreduce.errors import JobError
 from mapreduce.features.checks import check_python
-from mapreduce.features.own_modules import edits
 from mapreduce.features.report.record import of_reply
 from mapreduce.runners.cluster import attended, call_site, connections, job_filter, notebook
 from mapreduce.runners.cluster.connections import Connections

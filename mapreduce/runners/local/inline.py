@@ -17,9 +17,13 @@ from mapreduce.engine.plan.specs import JobSpec, SubjobSpec, Task
 from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.resources import Capacity
 from mapreduce.engine.usercode import turns
+from mapreduce.engine.usercode.fingerprints.recording import Recorder
 from mapreduce.engine.usercode.isolation import randomness
 from mapreduce.engine.usercode.isolation.codestate import CodeState
 from mapreduce.engine.usercode.isolation.taskcode import TaskCode
+from mapreduce.engine.usercode.own_modules import beside, lost_changes
+from mapreduce.engine.usercode.own_modules.second_import import has_mock, imported_anew
+from mapreduce.engine.usercode.secrets import masked_error
 from mapreduce.engine.usercode.shipping import sidefiles, stored_code
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
@@ -36,11 +40,7 @@ from mapreduce.executor.loaded_code import (
 from mapreduce.features.diagnostics.metering import Meter
 from mapreduce.features.environments import variables
 from mapreduce.features.environments.masked_output import masked_output
-from mapreduce.features.environments.masking import masked_error
 from mapreduce.features.outcomes import FullResult
-from mapreduce.features.own_modules import beside, lost_changes
-from mapreduce.features.own_modules.second_import import has_mock, imported_anew
-from mapreduce.features.reuse.code.recording import Recorder
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.local.one_worker import WORKER, scheduler
 from mapreduce.runners.result import Progress, RunResult

@@ -34,6 +34,7 @@ from mapreduce.engine.processes.worker_limits import WorkerLimits
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.engine.scheduling.usage import in_words
 from mapreduce.engine.shuffle.pieces import Piece, checksum_of
+from mapreduce.engine.usercode.fingerprints.prints import Reads
 from mapreduce.engine.usercode.isolation.working_folder import working_in
 from mapreduce.executor import handlers
 from mapreduce.executor.child import collect_seldom, describe, is_final
@@ -41,7 +42,7 @@ from mapreduce.executor.loaded_code import CodeLoader
 from mapreduce.features.diagnostics.metering import Meter
 from mapreduce.features.environments import masking
 from mapreduce.features.environments.masked_output import masked_output
-from mapreduce.features.outcomes import FullResult, Reads
+from mapreduce.features.outcomes import FullResult
 from mapreduce.features.rate_limits.schedule import Schedule
 from mapreduce.runners.local.packstore import PackStore
 from mapreduce.runners.spark.failures import Reports

@@ -16,8 +16,8 @@ LIBRARIES = (
 )
 TESTS = (
     "tests/mapreduce/data/test_once.py",
-    "tests/mapreduce/features/own_modules",
-    "tests/mapreduce/features/reuse/code/test_edits.py",
+    "tests/mapreduce/engine/usercode/own_modules",
+    "tests/mapreduce/engine/usercode/fingerprints/test_edits.py",
     "tests/mapreduce/engine/usercode/shipping/test_imports.py",
     "tests/mapreduce/engine/usercode/shipping/test_unpicklable.py",
     "tests/mapreduce/conformance/test_own_modules.py::test_user_modules_and_log_levels_reach_tasks",

@@ -18,7 +18,7 @@ from dynamo.files.catalog import jobs, sharing
 from mapreduce.cluster.master.stored import runs
 from mapreduce.engine.runs.requests import SaveWhole
 from mapreduce.engine.scheduling.events import JobState
-from mapreduce.features.outcomes import CodePrint
+from mapreduce.engine.usercode.fingerprints.prints import CodePrint
 from mapreduce.features.reuse import effects
 from mapreduce.features.reuse.cluster import eviction
 from mapreduce.features.reuse.cluster.store_cache import StoreCache

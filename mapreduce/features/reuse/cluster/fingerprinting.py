@@ -12,10 +12,11 @@ from msgspec.structs import replace
 
 from mapreduce.engine.plan.specs import SubjobSpec, Task
 from mapreduce.engine.runs.run import Run
+from mapreduce.engine.usercode.fingerprints.prints import CodePrint, Reads, StepPrints
 from mapreduce.errors import JobError
-from mapreduce.features.outcomes import CodePrint, FullResult, Reads, StepPrints
+from mapreduce.features.outcomes import FullResult
 from mapreduce.features.reuse import effects
-from mapreduce.features.reuse.code.messages import Query
+from mapreduce.features.reuse.messages import Query
 
 
 class Vault(Protocol):

@@ -23,9 +23,10 @@ from mapreduce.data.outputs import keys
 from mapreduce.engine.plan.specs import SubjobSpec, Task
 from mapreduce.engine.shuffle.pieces import Piece
 from mapreduce.engine.tasks.piece_store import PieceSink
+from mapreduce.engine.usercode.fingerprints.prints import CodePrint, StepPrints
 from mapreduce.errors import TermOver
-from mapreduce.features.outcomes import CodePrint, FullResult, Outcome, StepPrints
-from mapreduce.features.reuse.code.messages import FingerprintTask
+from mapreduce.features.outcomes import FullResult, Outcome
+from mapreduce.features.reuse.messages import FingerprintTask
 from tests.mapreduce.cluster.master.succession import TaskServer
 
 READS = ("_read", "_read_many", "_list")

@@ -3,7 +3,7 @@
 import pickle
 
 from mapreduce.data.formats.wanted import Wanted
-from mapreduce.features.reuse.code.values import Digests
+from mapreduce.engine.usercode.fingerprints.values import Digests
 
 
 def test_lookup_changes_neither_pickle_nor_fingerprint():

@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from mapreduce.executor.warm.reloads import SLOW_S
+from mapreduce.engine.usercode.kept.reloads import SLOW_S
 from mapreduce.runners import result
 from tests.mapreduce.executor.warm.notebook import Notebook
 

@@ -6,8 +6,8 @@ import os
 import pytest
 
 from mapreduce.engine.plan.task_errors import FinalError
-from mapreduce.engine.usercode import stopping
-from mapreduce.features.environments import lookups
+from mapreduce.engine.usercode import lookups, stopping
+from mapreduce.features.environments import variables
 
 NAME = "SHOP_CURRENCY"
 
@@ -56,4 +56,4 @@ def test_code_may_set_a_default_itself_but_not_continue_without_the_variable():
 def test_program_sends_only_names_that_env_accepts(monkeypatch):
     for name in (NAME, "PYTHONPATH", "shop-name"):
         monkeypatch.setenv(name, "set here")
-    assert {NAME, "PYTHONPATH", "shop-name"}.intersection(lookups.set_by_program()) == {NAME}
+    assert {NAME, "PYTHONPATH", "shop-name"}.intersection(variables.set_by_program()) == {NAME}

@@ -14,9 +14,9 @@ from click.testing import CliRunner
 
 from dynamo.cli.mapreduce import main
 from mapreduce import Job, Mapper, Reducer
+from mapreduce.engine.usercode.secrets import masked
 from mapreduce.errors import JobFailed
 from mapreduce.features.diagnostics import stragglers
-from mapreduce.features.environments.masking import masked
 from mapreduce.features.outcomes import FullResult
 
 pytestmark = pytest.mark.slow

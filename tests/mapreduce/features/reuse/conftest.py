@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from mapreduce.features.reuse.local.cache_folder import CacheFolder
-from tests.mapreduce.features.reuse.code.taking import write
+from tests.mapreduce.engine.usercode.fingerprints.taking import write
 
 
 @pytest.fixture(autouse=True)

@@ -10,7 +10,7 @@ from mapreduce.engine.plan.specs import JobSpec, StepSpec
 from mapreduce.engine.runs.run import Run
 from mapreduce.engine.runs.subjob import Subjob, SubjobResult, TaskLayout
 from mapreduce.engine.scheduling.scheduler import Scheduler
-from mapreduce.features.outcomes import CodePrint, StepPrints
+from mapreduce.engine.usercode.fingerprints.prints import CodePrint, StepPrints
 from mapreduce.features.reuse import fingerprints
 
 SPLIT = Split((Slice("/work/step-1/a", 0, 9),), name="a 0")

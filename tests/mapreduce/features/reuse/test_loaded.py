@@ -13,7 +13,7 @@ import pytest
 from mapreduce import Dataset
 from mapreduce.engine.usercode.file_use import files
 from mapreduce.features.reuse import fingerprints
-from tests.mapreduce.features.reuse.code.taking import write
+from tests.mapreduce.engine.usercode.fingerprints.taking import write
 from tests.mapreduce.features.reuse.here import LocalPlace
 from tests.mapreduce.features.reuse.inline_jobs import DESPITE, UNNAMED_LIBRARY, run
 

@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from tests.mapreduce.features.reuse.code.taking import write
+from tests.mapreduce.engine.usercode.fingerprints.taking import write
 
 pytestmark = pytest.mark.slow
 

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from mapreduce import Job
-from mapreduce.features.outcomes import Reads
-from mapreduce.features.reuse.code import recording
+from mapreduce.engine.usercode.fingerprints import recording
+from mapreduce.engine.usercode.fingerprints.prints import Reads
 from mapreduce.features.reuse.reads import Total
 from tests.mapreduce.features.reuse.here import LocalPlace
 from tests.mapreduce.features.reuse.rows import RunResult

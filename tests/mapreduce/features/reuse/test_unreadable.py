@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from mapreduce.engine.usercode.file_use import files
-from mapreduce.features.reuse.code import dependencies, loaded_libraries
-from tests.mapreduce.features.reuse.code.taking import write
+from mapreduce.engine.usercode.fingerprints import dependencies, loaded_libraries
+from tests.mapreduce.engine.usercode.fingerprints.taking import write
 from tests.mapreduce.features.reuse.inline_jobs import UNNAMED_LIBRARY, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("job_folder")]

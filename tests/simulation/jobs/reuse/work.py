@@ -18,7 +18,8 @@ from mapreduce.engine.runs.tracker import Assign
 from mapreduce.engine.scheduling.events import TaskId
 from mapreduce.engine.shuffle.pieces import Piece
 from mapreduce.engine.tasks.piece_store import PieceSink
-from mapreduce.features.outcomes import CodePrint, FullResult, StepPrints
+from mapreduce.engine.usercode.fingerprints.prints import CodePrint, StepPrints
+from mapreduce.features.outcomes import FullResult
 from tests.simulation.jobs.reuse.plan import BAD_FILE, CARELESS, Version
 from tests.simulation.jobs.rules import Violation, check
 from tests.simulation.jobs.work import BadRecord, PiecesMissing

@@ -20,8 +20,8 @@ from mapreduce.engine.usercode.settings import sending
 from mapreduce.engine.usercode.settings.table import LOCALE, TIME_ZONE
 from mapreduce.engine.usercode.shipping import pickling
 from mapreduce.errors import JobError
+from tests.mapreduce.engine.usercode.fingerprints.taking import source_fingerprints
 from tests.mapreduce.engine.usercode.settings.changed import check_settings, restored
-from tests.mapreduce.features.reuse.code.taking import source_fingerprints
 
 pytestmark = pytest.mark.usefixtures("notebook")
 

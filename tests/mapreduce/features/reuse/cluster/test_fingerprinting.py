@@ -4,9 +4,10 @@ from types import SimpleNamespace
 
 from msgspec.structs import replace
 
-from mapreduce.features.outcomes import CodePrint, FullResult, Reads, StepPrints
+from mapreduce.engine.usercode.fingerprints.prints import CodePrint, Reads, StepPrints
+from mapreduce.features.outcomes import FullResult
 from mapreduce.features.reuse.cluster.fingerprinting import Fingerprinter
-from mapreduce.features.reuse.code.messages import Query
+from mapreduce.features.reuse.messages import Query
 
 
 class Vault:

@@ -22,7 +22,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from dynamo.cli.mapreduce import main as command
-from mapreduce.features.reuse.code import libraries
+from mapreduce.engine.usercode.fingerprints import libraries
 from tests.mapreduce.features.reuse.here import LocalPlace, read
 from tests.mapreduce.features.reuse.mutation import mutants
 from tests.mapreduce.features.reuse.mutation.projects import INPUT, LATER, PROJECTS

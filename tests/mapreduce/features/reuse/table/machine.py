@@ -17,8 +17,8 @@ from tests.support.spark import QUICK_JAVA
 
 PRELOAD = """
 import cloudpickle, mapreduce.job, mapreduce.runners.local.inline
-import mapreduce.features.reuse.code.task, mapreduce.features.reuse.reuser
-from mapreduce.features.reuse.code import libraries
+import mapreduce.features.reuse.code_tasks, mapreduce.features.reuse.reuser
+from mapreduce.engine.usercode.fingerprints import libraries
 libraries.ingredients([])
 """
 """A module that does the work which is the same in every run. Fork servers import it."""
