@@ -1,7 +1,7 @@
 """Helpers with which operations update column type hints; see `mapreduce.columns.known_types`."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from mapreduce.api import Context
 from mapreduce.columns.exact_columns import Columns
@@ -11,6 +11,7 @@ from mapreduce.dataset.base.operations import (
     KeepsRows,
     TypesAround,
 )
+from mapreduce.values.frozen import frozen
 
 
 def after_sums(types: KnownTypes, kept: Iterable[str]) -> KnownTypes:
@@ -71,7 +72,7 @@ def _map_hints(types: KnownTypes, change: Callable[[Hint], Hint]) -> KnownTypes:
     return KnownTypes(types, change=lambda known: known.map_hints(change))
 
 
-@dataclass(frozen=True)
+@frozen
 class Remember(KeepsRows):
     """Passes items through, and declares their column types."""
 

@@ -7,7 +7,7 @@ import copy
 import functools
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 import msgspec
@@ -17,12 +17,13 @@ from mapreduce.columns.known_types import ColumnTypes, Hint, KnownTypes
 from mapreduce.data.formats import tabular
 from mapreduce.dataset.base.operations import Operation
 from mapreduce.engine.plan.task_errors import FinalError
+from mapreduce.values.frozen import frozen
 from mapreduce.values.snapshots import IMMUTABLE
 
 _NEVER_MISSING = {kind for kind in IMMUTABLE if kind is not float and kind.__module__ != "numpy"}
 
 
-@dataclass(frozen=True)
+@frozen
 class ConvertsResults(Operation):
     """An operation whose function receives a batch or a group, and may return a DataFrame."""
 

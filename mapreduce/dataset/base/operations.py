@@ -9,7 +9,7 @@ Stored jobs contain pickled operations, so a renamed class needs a line in
 
 import enum
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, ClassVar, NamedTuple, NoReturn
 
 from mapreduce.api import Context
@@ -27,6 +27,7 @@ from mapreduce.engine.usercode.awaiting import is_async
 from mapreduce.engine.usercode.isolation.program_seeds import FirstSeeds
 from mapreduce.engine.usercode.stop_iteration import guarded
 from mapreduce.errors import JobError, is_placed, place_of, raised_by
+from mapreduce.values.frozen import frozen
 
 Items = Iterator[Any]
 Function = Callable[[Any], Any]
@@ -177,7 +178,7 @@ class MakesKeys(Operation):
         return ALL
 
 
-@dataclass(frozen=True)
+@frozen
 class MayDraw(Operation):
     """An operation whose function may draw random numbers. Its copies share `first_seeds`."""
 
@@ -194,7 +195,7 @@ class MayDraw(Operation):
 type.__setattr__(MayDraw, "first_seeds", FirstSeeds())  # for the jobs that 0.9.0 has stored
 
 
-@dataclass(frozen=True)
+@frozen
 class Call(MayDraw):
     """An operation that calls the function that the user has given to `method`."""
 

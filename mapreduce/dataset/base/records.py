@@ -2,7 +2,7 @@
 
 import operator
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from mapreduce.api import Context, Pair
 from mapreduce.data.columnar.tables import ItemTable, Same
@@ -12,6 +12,7 @@ from mapreduce.data.formats.tabular import as_row, flat
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.base.operations import Aliasing, Items, KeepsRows, OnTables, Operation
 from mapreduce.engine.usercode import current
+from mapreduce.values.frozen import frozen
 
 __all__ = [
     "Listed",
@@ -32,7 +33,7 @@ __all__ = [
 # Reading -----------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True)
+@frozen
 class Values(KeepsRows):
     """Yields each input record's value, dropping its key, which is a position in the file."""
 
@@ -99,7 +100,7 @@ class Unpack(KeepsRows):
         return table.values if type(key) is Same and key.value == NO_KEY else table
 
 
-@dataclass(frozen=True)
+@frozen
 class UnpackStored(Unpack):
     """Unpacks the items that an earlier job has pickled."""
 
@@ -119,7 +120,7 @@ class UnpackFiles(UnpackStored):
 # Writing -----------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True)
+@frozen
 class Pack(KeepsRows):
     """Converts items to records for a pickle file, giving non-pairs a placeholder key."""
 

@@ -32,6 +32,7 @@ from mapreduce.engine.plan.task_errors import TaskError, contains, mark_final, w
 from mapreduce.engine.usercode import awaiting, frames
 from mapreduce.engine.usercode.current import RETRIES_COUNTER, RepeatableCall
 from mapreduce.errors import JobError
+from mapreduce.values.frozen import frozen
 from mapreduce.values.snapshots import snapshot
 from mapreduce.values.spare_copies import spare_copy
 
@@ -46,7 +47,7 @@ JITTER = 0.25
 """Each delay is shortened by up to this fraction, so that tasks don't all retry at once."""
 
 
-@dataclass(frozen=True)
+@frozen
 class ErrorPolicy:
     """What an operation does when its function raises an exception."""
 
@@ -85,7 +86,7 @@ def _check_retry_on(retry_on: object, retries: int) -> None:
         raise JobError("retry_on only chooses the errors that are retried: add retries=3")
 
 
-@dataclass(frozen=True)
+@frozen
 class Retryable(Operation):
     """An operation that accepts `retries` and `on_error`."""
 

@@ -7,7 +7,6 @@ output whose field has only values that a job could have written as floats.
 import itertools
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Context
@@ -20,9 +19,10 @@ from mapreduce.dataset.csv_types import readings
 from mapreduce.dataset.csv_types.notations import TO_SHAPE
 from mapreduce.dataset.csv_types.sampled import FieldValues
 from mapreduce.dataset.csv_types.unclear_fields import Suspect, fields_of
+from mapreduce.values.frozen import frozen
 
 
-@dataclass(frozen=True)
+@frozen
 class CheckCopies(KeepsRows):
     """Infers the types of the unclear fields that a task has written, as a later `read` would."""
 

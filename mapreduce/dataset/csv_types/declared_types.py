@@ -3,7 +3,7 @@
 import re
 import sys
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import date, datetime, time
 from decimal import Decimal, InvalidOperation
 from typing import Any, Protocol, TypeGuard
@@ -21,6 +21,7 @@ from mapreduce.dataset.csv_types.notations import THOUSANDS
 from mapreduce.dataset.csv_types.strict_types import FLOAT
 from mapreduce.dataset.csv_types.unsampled_types import UnsampledTypes
 from mapreduce.errors import JobError
+from mapreduce.values.frozen import frozen
 
 Types = Mapping[Any, Callable[[str], Any]]
 """Maps a field's name, or its index in headerless rows, to a type or a parsing function."""
@@ -68,7 +69,7 @@ COLUMN_TYPES: dict[Any, str] = {
 }
 
 
-@dataclass(frozen=True)
+@frozen
 class Typed(Conversion):
     types: Types
     nulls: tuple[str, ...] = ()

@@ -2,7 +2,6 @@
 
 import functools
 from collections.abc import Callable, Hashable, Iterable, Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Context
@@ -16,6 +15,7 @@ from mapreduce.dataset.csv_types.missing_values import ByField, MissingValues
 from mapreduce.dataset.csv_types.spellings import Spellings, unless_marked
 from mapreduce.dataset.csv_types.strict_types import BY_NAME, FIRST_NULLS, FLOAT, UNKNOWN
 from mapreduce.errors import JobError
+from mapreduce.values.frozen import frozen
 
 MAX_CACHED = 1 << 17
 MAX_CACHED_PER_FIELD = 1 << 12
@@ -26,7 +26,7 @@ class _Respelled(ValueError):
     """The name of a value's partition folder would differ from the value's text."""
 
 
-@dataclass(frozen=True)
+@frozen
 class Inferred(Conversion):
     """Convert the fields that `types=` does not name. Rows of other formats pass unchanged."""
 

@@ -10,7 +10,6 @@ the same value, such as NA for an empty field.
 
 import functools
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
 from datetime import date, datetime
 from typing import Any, Literal
 
@@ -20,6 +19,7 @@ from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.base.operations import Items, KeepsRows
 from mapreduce.dataset.csv_types.conversion import Converter, FieldName
 from mapreduce.dataset.csv_types.notations import BY_NAME, Notation, spelled
+from mapreduce.values.frozen import frozen
 
 ROWS = 1 << 14
 """How far back a task finds a text if it reads ahead. Batches of SQL and functions are smaller."""
@@ -89,7 +89,7 @@ class Spellings:
         return dict(zip(row, texts))
 
 
-@dataclass(frozen=True)
+@frozen
 class Respell(KeepsRows):
     """Replaces the values in each row by their text, unless later operations need their types."""
 
@@ -141,7 +141,7 @@ class Respell(KeepsRows):
         return respelled
 
 
-@dataclass(frozen=True)
+@frozen
 class MarkOwnStrings(KeepsRows):
     """Protects the strings that a filter or key function has stored in its row.
 

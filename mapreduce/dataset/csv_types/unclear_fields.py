@@ -6,7 +6,6 @@ tasks look at the keys themselves, and refuse only a string that is spelled like
 
 import itertools
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from mapreduce.api import Context
@@ -20,6 +19,7 @@ from mapreduce.dataset.csv_types import remedies
 from mapreduce.dataset.csv_types.notations import ANY_DATE, ANY_NUMBER, THOUSANDS
 from mapreduce.dataset.csv_types.strict_types import FLOAT
 from mapreduce.errors import JobError
+from mapreduce.values.frozen import frozen
 
 
 class Suspect(NamedTuple):
@@ -100,7 +100,7 @@ def _strings_in(key: Any) -> list[str]:
     return [part for part in parts if type(part) is str]
 
 
-@dataclass(frozen=True)
+@frozen
 class RefuseUnclear(KeepsRows):
     """Checks the fields that the next operation orders or adds."""
 

@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from mapreduce.api import Context
 from mapreduce.columns.exact_columns import UNKNOWN, Columns
@@ -14,6 +14,7 @@ from mapreduce.dataset.verbs.column_names import ColumnCheck
 from mapreduce.dataset.verbs.rows import SelectOrNone
 from mapreduce.dataset.verbs.sql_names import complaint_about
 from mapreduce.dataset.verbs.sql_verbs import UsesSql
+from mapreduce.values.frozen import frozen
 
 Names = tuple[str, ...]
 
@@ -85,7 +86,7 @@ def pipeline(sources: Sequence[Source], names: Names) -> Node:
     )
 
 
-@dataclass(frozen=True)
+@frozen
 class _PresentNames(Operation):
     names: Names
 

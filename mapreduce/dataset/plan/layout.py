@@ -2,7 +2,6 @@
 
 import contextlib
 import numbers
-from dataclasses import dataclass
 from typing import Any
 
 from dynamo import sizes
@@ -16,6 +15,7 @@ from mapreduce.dataset.shuffles import positions
 from mapreduce.dataset.verbs.groups import AllValues
 from mapreduce.dataset.verbs.keying import OneKey, Unchanged
 from mapreduce.errors import JobError
+from mapreduce.values.frozen import frozen
 
 MIN_FILE_BYTES = 1 << 10
 """The smallest `file_size` accepted. A smaller number probably lacks its unit."""
@@ -30,7 +30,7 @@ def repartitioned(parent: Node, count: int) -> Node:
     return Shuffle((placed,), Unchanged(), AllValues(), options, keeps_tasks=True)
 
 
-@dataclass(frozen=True)
+@frozen
 class FileLayout:
     """The requested number or size of output files; 0 means unspecified."""
 

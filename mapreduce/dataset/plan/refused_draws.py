@@ -12,7 +12,6 @@ operations compute an item, but only for a sample of the items.
 
 import itertools
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 
 from mapreduce.api import Context
 from mapreduce.dataset.base.operations import Call, Items, Operation
@@ -23,12 +22,13 @@ from mapreduce.dataset.verbs.keying import ExpectPairs
 from mapreduce.engine.plan.task_errors import FinalError
 from mapreduce.engine.usercode.isolation import randomness
 from mapreduce.engine.usercode.isolation.entropy import Requests
+from mapreduce.values.frozen import frozen
 
 FIRST_CHECKED = 10
 """The sample begins with this many items of a task. After them, the gaps between items double."""
 
 
-@dataclass(frozen=True)
+@frozen
 class Refusal:
     """A reason to refuse random numbers."""
 

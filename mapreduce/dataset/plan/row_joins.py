@@ -5,7 +5,7 @@ the names are collected from that side first, and are sent to every task.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from mapreduce.api import Context, Pair
 from mapreduce.columns.exact_columns import NO_TYPE, UNKNOWN, UNREAD, Columns, unite
@@ -32,6 +32,7 @@ from mapreduce.dataset.verbs.groups import AllValues
 from mapreduce.dataset.verbs.keying import OneKey
 from mapreduce.dataset.verbs.rows import Rename, Select, checked_names
 from mapreduce.errors import JobError
+from mapreduce.values.frozen import frozen
 
 LEFT, RIGHT = "<", ">"
 """The two sides of a join, as stored operations name them."""
@@ -75,7 +76,7 @@ def merged(joined: Node, sides: tuple[Node, Node], on: tuple[str, ...], how: str
     return Apply((joined,), (_Merge(on),))
 
 
-@dataclass(frozen=True)
+@frozen
 class _KeyedRows(KeepsRows, MakesKeys):
     on: tuple[str, ...]
     mark: str = LEFT
@@ -179,7 +180,7 @@ class _AllFieldNames(_FieldNames):
             yield nulls or tuple(known)
 
 
-@dataclass(frozen=True)
+@frozen
 class _FillAbsent(KeepsRows):
     """Replaces a missing join side by a row of None values with the other side's key fields."""
 
@@ -222,7 +223,7 @@ class _FillAbsent(KeepsRows):
         return {name: None for name in names if name in self.on or name not in other}
 
 
-@dataclass(frozen=True)
+@frozen
 class _Merge(KeepsRows):
     on: tuple[str, ...]
     completes_join = True

@@ -4,7 +4,6 @@ import itertools
 import random
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from typing import Any
 
 from dynamo.system.threads import ThreadPool
@@ -12,6 +11,7 @@ from mapreduce.data.batching import Batcher
 from mapreduce.data.formats.arrow.times import TimeRules
 from mapreduce.dataset.base.batch_formats import CONVERSIONS, assumed_types
 from mapreduce.dataset.verbs.batches import lists
+from mapreduce.values.frozen import frozen
 
 SHUFFLED_ITEMS = 10_000
 SHUFFLED_BYTES = 128 << 20
@@ -20,7 +20,7 @@ AHEAD = 2
 """The number of batches to prefetch while the program works on the current one."""
 
 
-@dataclass(frozen=True)
+@frozen
 class Batching:
     """Cuts items into batches for one of several consumers (*ranks*), optionally shuffled.
 

@@ -8,7 +8,7 @@ before the result's first gap match those of `collect`, and the gap names the li
 import itertools
 import math
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 from mapreduce.api import Context, Input, Pair, Step, inputs_in
@@ -27,6 +27,7 @@ from mapreduce.dataset.running import actions
 from mapreduce.errors import JobError, NotUploaded
 from mapreduce.runners.local import pipes
 from mapreduce.runners.result import RunResult, as_one_action, explain_reruns, report
+from mapreduce.values.frozen import frozen
 
 FIRST_BYTES = 4 << 20
 MORE = 8
@@ -214,7 +215,7 @@ class _StopAtGap(KeepsRows):
         return _up_to_gap(items)
 
 
-@dataclass(frozen=True)
+@frozen
 class _Limit(KeepsRows):
     """Yields up to `count` records, then a `GAP` marker if any data may have been cut off."""
 

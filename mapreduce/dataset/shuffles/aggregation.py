@@ -14,7 +14,6 @@ import itertools
 import math
 import operator
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import date, datetime, timedelta
 from decimal import Decimal
 from typing import Any, NamedTuple
@@ -56,6 +55,7 @@ from mapreduce.dataset.verbs.batches import lists
 from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 from mapreduce.errors import JobError
 from mapreduce.values.canonical import CANONICAL, canonical
+from mapreduce.values.frozen import frozen
 from mapreduce.values.partials import Partial, PartialTotal, exact_sums
 from mapreduce.values.snapshots import IMMUTABLE, snapshot
 
@@ -263,7 +263,7 @@ def _column(name: str, wanted: Asked) -> _Column:
     return _Column(name, function_of(source), fold)
 
 
-@dataclass(frozen=True)
+@frozen
 class PartialRows(MakesKeys, MayDraw):
     """The map side of `aggregate`: yields (key, partial results) for each block of items."""
 
@@ -419,7 +419,7 @@ def _count_present(values: Sequence[Any]) -> int:
     return len(values) - operator.countOf(values, None)
 
 
-@dataclass(frozen=True)
+@frozen
 class FinalRows(Operation):
     """The reduce side of `aggregate`: merges each key's partial results into one row."""
 

@@ -32,6 +32,7 @@ from mapreduce.dataset.verbs.keying import ExpectPairs
 from mapreduce.engine.shuffle.tables.key_ranges import portion_bytes
 from mapreduce.errors import is_pair
 from mapreduce.values.canonical import CANONICAL, ORDERED, canonical, has_nan
+from mapreduce.values.frozen import frozen
 from mapreduce.values.snapshots import IMMUTABLE, snapshot
 
 How = Literal["inner", "left", "outer"]
@@ -63,7 +64,7 @@ class InJoin(KeepsRows):
         return UNKNOWN
 
 
-@dataclass(frozen=True)
+@frozen
 class Tag(InJoin, MakesKeys):
     """Marks each value with a `SideTag`, for `MergeJoin`."""
 
@@ -98,7 +99,7 @@ class Tag(InJoin, MakesKeys):
         return table.with_layout((key, (tag, value)))
 
 
-@dataclass(frozen=True)
+@frozen
 class MergeJoin(InJoin):
     """A reduce-side join, which relies on each key's right values arriving before its left ones.
 
@@ -195,14 +196,14 @@ class _SpilledBlocks:
                 yield pickle.load(self._file)
 
 
-@dataclass(frozen=True)
+@frozen
 class UsesSmallSide(Operation):
     """An operation that reads a broadcast. `index` selects it among its step's broadcasts."""
 
     index: int = field(default=0, kw_only=True)
 
 
-@dataclass(frozen=True)
+@frozen
 class LookupJoin(UsesSmallSide, InJoin):
     """A map-side join that looks each key up in the broadcast small side.
 
@@ -358,7 +359,7 @@ class MarkKeys(Operation):
         return columnar.groups.first_pairs(table.with_layout((table.keys.layout, Same(True))))
 
 
-@dataclass(frozen=True)
+@frozen
 class WithMatch(InJoin):
     """Completes a semi join (`has_match`) or an anti join by filtering a left join's results."""
 

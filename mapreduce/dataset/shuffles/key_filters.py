@@ -9,7 +9,6 @@ the pairs' own keys. So 7.0 still meets 7.
 
 import itertools
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import cast
 
 from mapreduce.api import Context, Pair
@@ -20,6 +19,7 @@ from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.wanted import ONLY_NAMES, Wanted
 from mapreduce.dataset.base.operations import Items, KeepsRows, OnTables, Operation, TypesAround
 from mapreduce.dataset.shuffles.joins import UsesSmallSide
+from mapreduce.values.frozen import frozen
 
 MAX_KEPT_SHARE = 0.75
 """If more than this share of a table may match, copying these pairs would save no time."""
@@ -63,7 +63,7 @@ class UniteBitmaps(Operation):
             yield from united.items()
 
 
-@dataclass(frozen=True)
+@frozen
 class KeyFilter(UsesSmallSide, KeepsRows):
     """Drops pairs whose keys are not in the broadcast bitmap.
 

@@ -9,7 +9,6 @@ import numbers
 import re
 import uuid
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Context
@@ -30,6 +29,7 @@ from mapreduce.data.columnar.tables import ItemLayout, ItemTable, Made, NeedsRow
 from mapreduce.data.sql.paths import NameIndex, lower
 from mapreduce.dataset.base.operations import Items, KeepsRows, OnTables, TypesAround
 from mapreduce.values.canonical import canonical, has_nan
+from mapreduce.values.frozen import frozen
 
 _STRING_PATTERNS = {
     SPELLED_NUMBER: r" *[+-]?(?:\d+(?:\.\d*)?|\.\d+) *",
@@ -63,7 +63,7 @@ _KINDS: dict[type, str] = {
 # Joins -------------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True)
+@frozen
 class NoteKinds(KeepsRows):
     """Passes on the pairs of one side of a join, and reports the kinds of their keys."""
 

@@ -14,14 +14,14 @@ A portion contains Python rows, even if the items were in Arrow tables before. S
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 from mapreduce.api import Context, Pair
 from mapreduce.dataset.base.operations import Items, KeepsRows
 from mapreduce.dataset.base.records import Pack
+from mapreduce.values.frozen import frozen
 
 
-@dataclass(frozen=True)
+@frozen
 class ToPortions(Pack):
     """Packs items, which the engine cuts into portions; see `StepSpec.portion_records`."""
 

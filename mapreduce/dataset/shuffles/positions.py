@@ -12,7 +12,6 @@ import itertools
 import operator
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from mapreduce.api import Context, Pair
@@ -29,6 +28,7 @@ from mapreduce.dataset.base.operations import (
 from mapreduce.dataset.shuffles.joins import UsesSmallSide
 from mapreduce.engine.shuffle.columns import Files
 from mapreduce.errors import JobError
+from mapreduce.values.frozen import frozen
 
 FILES_LIMIT = 10_000
 
@@ -40,7 +40,7 @@ class Number(KeepsRows):
         return zip(zip(itertools.repeat(context.split), itertools.count()), items)
 
 
-@dataclass(frozen=True)
+@frozen
 class Measure(Operation):
     """Yields (split, (item count, bytes)) for the items that each `Number` task has stored.
 
@@ -135,7 +135,7 @@ class ToParts(Place, KeepsRows):
             yield ((run.start + index) * context.reducers // whole.count,), item
 
 
-@dataclass(frozen=True)
+@frozen
 class ToFiles(Place, KeepsRows):
     """Keys each item by (reducer, file number), using as few files as `file_bytes` allows.
 
@@ -168,7 +168,7 @@ def reducer_of(key: tuple[int, ...]) -> int:
     return key[0]
 
 
-@dataclass(frozen=True)
+@frozen
 class EachFile(KeepsRows):
     """Writes each group's values to a separate file, converting them with `writer`."""
 

@@ -1,7 +1,7 @@
 """`aggregate` with results in SQL. Unlike its statistics, they need whole groups."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from mapreduce.api import Context
 from mapreduce.columns.exact_columns import Columns
@@ -18,6 +18,7 @@ from mapreduce.dataset.shuffles.aggregation import Asked, FinalRows, Key, Partia
 from mapreduce.dataset.shuffles.sql_groups import Group, OverGroups, flattened
 from mapreduce.dataset.verbs.keying import KeyBy, OneKey
 from mapreduce.dataset.verbs.sql_verbs import Evaluator, WithColumns, created_by
+from mapreduce.values.frozen import frozen
 
 _REMEDY = 'compute the values with with_columns, and use statistics such as ("price", "sum")'
 
@@ -40,7 +41,7 @@ def operations_for(key: Key, results: Mapping[str, Asked]) -> tuple[Operation, O
     return keying if keys else OneKey(), after
 
 
-@dataclass(frozen=True)
+@frozen
 class SqlAggregates(OverGroups, WithColumns):
     """Yields a row for each group, with its key, its statistics and its SQL aggregates."""
 

@@ -8,7 +8,7 @@ constants, so that every runner cuts the same batches.
 import contextlib
 import itertools
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 from mapreduce.api import Context, Pair
@@ -21,6 +21,7 @@ from mapreduce.dataset.verbs.sql_verbs import Evaluator, UsesSql
 from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 from mapreduce.errors import JobError
 from mapreduce.values.canonical import canonical
+from mapreduce.values.frozen import frozen
 
 BATCH_ROWS = 1 << 17
 """The maximum number of rows in a batch of several groups."""
@@ -91,7 +92,7 @@ def _batches(pairs: Iterator[Pair]) -> Iterator[tuple[list[Group], int]]:
         yield batch, size_bytes
 
 
-@dataclass(frozen=True)
+@frozen
 class OverGroups(UsesSql):
     """Evaluates expressions on the pairs of `InGroups`. Subclasses say what becomes of a batch."""
 

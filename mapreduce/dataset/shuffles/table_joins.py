@@ -3,18 +3,18 @@
 import contextlib
 import itertools
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 
 from mapreduce.api import Context
 from mapreduce.data import batching, columnar
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, Same
 from mapreduce.engine.shuffle.tables.key_ranges import KeptTables, KeyRange
+from mapreduce.values.frozen import frozen
 
 _NO_VALUES = ItemTable.of(Same(None), 0)
 
 
-@dataclass(frozen=True)
+@frozen
 class RangeJoin:
     """Joins a key range's tables. Their values are (tag, value), with the right side first."""
 

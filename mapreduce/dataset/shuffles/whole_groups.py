@@ -8,7 +8,6 @@ import contextlib
 import itertools
 import sys
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from mapreduce.api import Context
@@ -26,6 +25,7 @@ from mapreduce.dataset.verbs.functions import watched
 from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 from mapreduce.errors import JobError
 from mapreduce.values.canonical import comparable
+from mapreduce.values.frozen import frozen
 
 MAX_FRAMES = 256
 """The maximum number of returned DataFrames that are converted to Arrow together."""
@@ -39,7 +39,7 @@ class _Neighbours(NamedTuple):
     sizes: Sequence[int]
 
 
-@dataclass(frozen=True)
+@frozen
 class MapWholeGroups(Call, ReturnsTables):
     """Calls the user's function with the key and all rows of each group in a reduce task."""
 

@@ -3,7 +3,7 @@
 import itertools
 import operator
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 from mapreduce.api import Context
@@ -17,6 +17,7 @@ from mapreduce.dataset.base.operations import Items, KeepsRows, OnTables, TypesA
 from mapreduce.dataset.shuffles.sql_groups import Group, OverGroups, flattened
 from mapreduce.dataset.verbs.rows import Drop
 from mapreduce.dataset.verbs.sql_verbs import Evaluator, SqlFilter, UsesSql, WithColumns
+from mapreduce.values.frozen import frozen
 
 NUMBER = "\0number"
 """A temporary field, by which a row returns to its place after a second shuffle."""
@@ -57,7 +58,7 @@ def _hashable(value: Any) -> Any:
     return value if value == value else "NaN"
 
 
-@dataclass(frozen=True)
+@frozen
 class Windowed(OverGroups):
     """Evaluates window functions. Subclasses filter the rows by the results, or add fields."""
 
@@ -84,17 +85,17 @@ class Windowed(OverGroups):
         return self._items_with(items, evaluator.of_rows(items, numbers))
 
 
-@dataclass(frozen=True)
+@frozen
 class WindowFilter(Windowed, SqlFilter):
     """Keeps the items for which a condition with window functions is true."""
 
 
-@dataclass(frozen=True)
+@frozen
 class WindowColumns(Windowed, WithColumns):
     """Adds fields, of which at least one has a window function."""
 
 
-@dataclass(frozen=True)
+@frozen
 class Numbered(KeepsRows):
     """Adds `NUMBER` to each row. It must run in the map tasks of one step, which are in order."""
 

@@ -4,7 +4,6 @@ import functools
 import inspect
 import itertools
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Context
@@ -22,6 +21,7 @@ from mapreduce.dataset.base.retries import Retrier, Retryable, Unit, materialize
 from mapreduce.dataset.verbs.batches import items_of, lists
 from mapreduce.engine.usercode import awaiting
 from mapreduce.errors import is_pair
+from mapreduce.values.frozen import frozen
 from mapreduce.values.snapshots import snapshot
 
 _RESULTS: dict[str, Callable[[Any, Any], Iterable[Any]]] = {
@@ -34,7 +34,7 @@ _RESULTS: dict[str, Callable[[Any, Any], Iterable[Any]]] = {
 """For each `Dataset` method, a function that turns a call's argument and result into items."""
 
 
-@dataclass(frozen=True)
+@frozen
 class Awaited(Retryable, ConvertsResults, MayDraw):
     method: str
     function: Callable[[Any], Any]

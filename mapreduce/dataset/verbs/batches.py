@@ -3,7 +3,7 @@
 import functools
 import itertools
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Any
 
 from mapreduce.api import Context
@@ -33,6 +33,7 @@ from mapreduce.dataset.base.operations import (
 from mapreduce.dataset.base.retries import Retryable, fail_at_table, materialize
 from mapreduce.dataset.verbs.functions import watched
 from mapreduce.engine.shuffle.columns import Results
+from mapreduce.values.frozen import frozen
 
 DEFAULT_SIZE = 1024
 NO_COLUMNS: Columns = {}
@@ -69,7 +70,7 @@ def _table_in(returned: Any) -> Any:
     return row_tables().as_table(returned) if is_table else None
 
 
-@dataclass(frozen=True)
+@frozen
 class MakesTimes(Operation):
     """An operation that converts time columns of tables to Python objects."""
 
@@ -109,7 +110,7 @@ class MakesTimes(Operation):
             return rows
 
 
-@dataclass(frozen=True)
+@frozen
 class ReturnsTables(MakesTimes, ConvertsResults):
     """An operation whose function receives a batch or a group, and may return a table."""
 
@@ -149,7 +150,7 @@ class InBatches(Operation):
         return self.size
 
 
-@dataclass(frozen=True)
+@frozen
 class MapLists(Call, InBatches, ReturnsTables, Retryable):
     size: int
     budget_bytes: int = 0
@@ -194,7 +195,7 @@ class MapLists(Call, InBatches, ReturnsTables, Retryable):
 # Between `ToTables` and `ToRows`, the items of a chain are tables --------------------------------
 
 
-@dataclass(frozen=True)
+@frozen
 class ToTables(InBatches, KeepsRows):
     size: int
     budget_bytes: int = 0
@@ -216,7 +217,7 @@ class ToTables(InBatches, KeepsRows):
         return iter(items.batch(self.size, self.budget_bytes).map(of_table, of_rows))
 
 
-@dataclass(frozen=True)
+@frozen
 class FromFile(Operation):
     """Passes on tables read directly from files, with the columns `ToTables` would give them."""
 
@@ -248,7 +249,7 @@ class FromArrow(MakesTimes):
             yield table
 
 
-@dataclass(frozen=True)
+@frozen
 class MapTables(Call, ReturnsTables, Retryable):
     size: int
     batch_format: str = "arrow"

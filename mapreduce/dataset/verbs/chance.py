@@ -1,7 +1,6 @@
 """`sample`, `shuffle` and `split`: operations that draw a number for each item."""
 
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass
 from numbers import Real
 
 from mapreduce.api import Context, Pair
@@ -18,12 +17,13 @@ from mapreduce.dataset.base.operations import (
     label_of,
 )
 from mapreduce.errors import JobError
+from mapreduce.values.frozen import frozen
 
 BOUND_DIGITS = 9
 """The decimal places of a keyed split's bounds, so that `1 - 0.7` gives the same split as 0.3."""
 
 
-@dataclass(frozen=True)
+@frozen
 class Sample(KeepsRows):
     fraction: float
     seed: int
@@ -45,7 +45,7 @@ class Sample(KeepsRows):
         return (item for item in items if draw(item) < self.fraction)
 
 
-@dataclass(frozen=True)
+@frozen
 class RandomKeys(KeepsRows):
     seed: int
     depth: int
@@ -90,7 +90,7 @@ class SpreadKeys(KeepsRows):
         return items
 
 
-@dataclass(frozen=True)
+@frozen
 class SplitPart(KeepsRows):
     """One part of `Dataset.split`: the items whose hash lies between two adjacent `bounds`."""
 
@@ -103,7 +103,7 @@ class SplitPart(KeepsRows):
         return f"split()[{self.index}]"
 
 
-@dataclass(frozen=True)
+@frozen
 class Part(SplitPart):
     """A part of a split without a key, which hashes each item's whole value."""
 
@@ -117,7 +117,7 @@ class Part(SplitPart):
         return (item for item in items if low <= draw(item) < high)
 
 
-@dataclass(frozen=True)
+@frozen
 class KeyedPart(SplitPart, MakesKeys):
     """A part of `split(key=...)`, which does not depend on the rest of the pipeline."""
 

@@ -7,7 +7,6 @@ add a call for each item.
 import itertools
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 from types import CoroutineType, GeneratorType
 from typing import Any
 
@@ -31,6 +30,7 @@ from mapreduce.dataset.base.operations import (
 from mapreduce.dataset.base.retries import Retryable, materialize
 from mapreduce.engine.usercode.stop_iteration import SAFE_TYPES
 from mapreduce.errors import JobError
+from mapreduce.values.frozen import frozen
 
 
 def not_awaited(call: Call, coroutine: Any) -> JobError:
@@ -41,7 +41,7 @@ def not_awaited(call: Call, coroutine: Any) -> JobError:
     )
 
 
-@dataclass(frozen=True)
+@frozen
 class ItemCall(Call, Retryable):
     """An operation that calls its function once for each item."""
 

@@ -4,7 +4,6 @@ import functools
 import itertools
 import operator
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
 from typing import Any
 
 import mapreduce.values.aggregates as aggregates
@@ -34,10 +33,11 @@ from mapreduce.dataset.verbs.functions import ReturnsMany
 from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 from mapreduce.engine.usercode.stop_iteration import SAFE_TYPES
 from mapreduce.errors import JobError
+from mapreduce.values.frozen import frozen
 from mapreduce.values.partials import Partial
 
 
-@dataclass(frozen=True)
+@frozen
 class Aggregate(Operation):
     """Yields (key, function(values)) for each group."""
 
@@ -87,7 +87,7 @@ class Fold(Call):
             yield key, result
 
 
-@dataclass(frozen=True)
+@frozen
 class MapGroups(ReturnsMany, ConvertsResults):
     method = "map_groups"
 

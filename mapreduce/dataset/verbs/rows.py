@@ -31,6 +31,7 @@ from mapreduce.dataset.verbs.groups import FirstValues
 from mapreduce.engine.plan import plan_version
 from mapreduce.errors import JobError
 from mapreduce.values.canonical import FROZEN_DICTS
+from mapreduce.values.frozen import frozen
 from mapreduce.values.portable_hash import order
 from mapreduce.values.snapshots import IMMUTABLE
 
@@ -61,7 +62,7 @@ def _lacks(method: str, names: Iterable[str], row: Row) -> JobError:
     )
 
 
-@dataclass(frozen=True)
+@frozen
 class Select(Operation):
     """Keeps only the named fields of each row, in the given order."""
 
@@ -96,7 +97,7 @@ class Select(Operation):
         return table.with_layout({name: row[name] for name in self.names})
 
 
-@dataclass(frozen=True)
+@frozen
 class SelectOrNone(Select):
     """Selects the fields of `read(columns=)`, using None for those that a row lacks."""
 
@@ -149,7 +150,7 @@ def of_columns(columns: Iterable[str] | None) -> list[SelectOrNone]:
     return [SelectOrNone(names, is_checked=plan_version.current() >= 5)]
 
 
-@dataclass(frozen=True)
+@frozen
 class Drop(Operation):
     names: tuple[str, ...]
     on_tables = OnTables.PASSES
@@ -183,7 +184,7 @@ class Drop(Operation):
         return table.with_layout({name: row[name] for name in row if name not in self.names})
 
 
-@dataclass(frozen=True)
+@frozen
 class Rename(Operation):
     """Renames fields, keeping their order."""
 

@@ -3,7 +3,7 @@
 import functools
 import itertools
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Any
 
 from mapreduce.api import Context
@@ -23,6 +23,7 @@ from mapreduce.dataset.verbs.sql_names import NameCheck
 from mapreduce.dataset.verbs.sql_null_types import NullTypeReport
 from mapreduce.engine.plan import plan_version
 from mapreduce.errors import JobError
+from mapreduce.values.frozen import frozen
 
 Values = Mapping[str, Any]
 
@@ -30,7 +31,7 @@ BATCH_ROWS = 8192
 """The rows per DuckDB call. Batches are large because even a tiny call takes milliseconds."""
 
 
-@dataclass(frozen=True)
+@frozen
 class UsesSql(batches.MakesTimes):
     """Evaluates expressions for each row. Subclasses say what becomes of the results."""
 
@@ -190,7 +191,7 @@ class SqlFilter(UsesSql, KeepsRows):
         return table.filter(mask)
 
 
-@dataclass(frozen=True)
+@frozen
 class WithColumns(UsesSql):
     names: tuple[str, ...]
     """The output field of each expression. A replaced field keeps its position in the row."""

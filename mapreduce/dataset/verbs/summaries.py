@@ -4,7 +4,6 @@ import functools
 import heapq
 import itertools
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Context
@@ -29,9 +28,10 @@ from mapreduce.dataset.base.operations import (
 )
 from mapreduce.dataset.verbs.keying import KeyBy
 from mapreduce.values.canonical import comparable
+from mapreduce.values.frozen import frozen
 
 
-@dataclass(frozen=True)
+@frozen
 class Top(KeepsRows, MayDraw):
     """Yields the `count` largest items, in descending order."""
 
@@ -80,7 +80,7 @@ class Top(KeepsRows, MayDraw):
         return table.take(columnar.groups.largest(keys, self.count))
 
 
-@dataclass(frozen=True)
+@frozen
 class First(KeepsRows):
     count: int
     stops_early = True

@@ -2,7 +2,6 @@
 
 import functools
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from itertools import islice
 from typing import Any
 
@@ -22,12 +21,13 @@ from mapreduce.dataset.base.records import Pack
 from mapreduce.dataset.verbs.keying import ExpectPairs
 from mapreduce.engine.shuffle.columns import Copies, TextLines
 from mapreduce.errors import JobError
+from mapreduce.values.frozen import frozen
 from mapreduce.values.snapshots import are_plain
 
 _PLAIN = frozenset([str, int, float, bool])
 
 
-@dataclass(frozen=True)
+@frozen
 class Rows(KeepsRows):
     """Yields (None, convert(item)) records, for formats that write only the values."""
 
@@ -65,7 +65,7 @@ class Rows(KeepsRows):
         return table.with_layout((Same(None), fields))
 
 
-@dataclass(frozen=True)
+@frozen
 class Lines(Operation):
     """Formats each item as a line of text, joining a tuple's fields with `between`."""
 
