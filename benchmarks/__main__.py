@@ -49,6 +49,7 @@ BENCHMARKS = {
     "index": "an inverted index, against a handwritten program and other tools",
     "join": "a join of two tables, against a handwritten program and other tools",
     "everyday": "sixteen everyday pipelines, against handwritten programs, Polars and Ray Data",
+    "untuned": "ten pipelines that were written from the manual, against handwritten programs",
     "shapes": "the plan of a sort of 1 TB, large rows, and real sorts of up to 10 GB",
     "cores": "how many cores one node, and eight nodes, can serve in a shuffle",
 }
