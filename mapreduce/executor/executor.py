@@ -7,12 +7,13 @@ thread.
 
 import contextlib
 import functools
+import itertools
 import os
 import pickle
 import time
 import traceback
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from queue import Empty, SimpleQueue
 from threading import RLock, Thread
@@ -28,6 +29,7 @@ from mapreduce.engine.scheduling.events import AttemptId
 from mapreduce.engine.tasks.progress import STATUS_CHARACTERS, AttemptProgress
 from mapreduce.engine.usercode import secrets
 from mapreduce.executor import sandboxed_installing
+from mapreduce.executor.bundles import MAX_FOLLOWERS, Bundler
 from mapreduce.executor.messages import ChildConfig
 from mapreduce.executor.prefetch import STUCK_S, PrefetchWindow
 from mapreduce.executor.process import OpenEndpoint, TaskProcess
@@ -62,6 +64,8 @@ class _Attempt:
     has_installer: bool = False
     """Whether the slot is running a separate sandbox that installs the job's requirements."""
     installer_output: str = ""
+    followers: "list[_Attempt]" = field(default_factory=list)
+    """The attempts that were sent to the process after this one, in the same bundle."""
 
     def limit_time(self) -> None:
         """Restart the attempt's time limit, or suspend it while installing or awaiting maps."""
@@ -131,6 +135,7 @@ class Executor:
         self._running: dict[AttemptId, _Attempt] = {}
         self._progress: dict[AttemptId, AttemptProgress] = {}
         self._window = PrefetchWindow()
+        self._bundler = Bundler()
         self._closed = False
         self._threads = [
             Thread(target=self._serve, name=f"slot-{number}", daemon=True)
@@ -295,12 +300,14 @@ class Executor:
             while not self._closed:
                 with contextlib.suppress(Exception):  # the next attempt will report the error
                     slot.prepare()
-                if task := self._next(slot):
+                task = self._next(slot)
+                while task:
                     outcome = self._outcome(slot, task)
                     if task.installer_output:
                         output = task.installer_output + outcome.output
                         outcome = msgspec.structs.replace(outcome, output=output)
                     self._report(masking.outcome(outcome, task.subjob.spec.env))
+                    task = self._follower(task)
         finally:
             slot.end()
 
@@ -386,7 +393,10 @@ class Executor:
 
     def _attempt(self, slot: Slot, subjob: SubjobSpec, task_spec: Task) -> Outcome:
         """Run a task in the slot's process, or in a new one if that has exited."""
-        process = self._await_process(slot, subjob, task_spec.attempt)
+        running = self._running.get(task_spec.attempt)
+        process = running.process if running else None
+        if not (process and process.followers):
+            process = self._await_process(slot, subjob, task_spec.attempt)
         with self._lock:
             running = self._running.get(task_spec.attempt)
             if running is None:
@@ -397,7 +407,8 @@ class Executor:
             # Hold the lock, because `update_reduce` also restarts the time limit.
             running.is_installing = False
             running.limit_time()
-        outcome = process.run(subjob, task_spec, self._save_progress)
+            followers = self._bundle(running, process)
+        outcome = process.run(subjob, task_spec, self._save_progress, followers)
         if self._spares:
             self._spares.notes += outcome.advice
         has_begun = bool(outcome.result or outcome.error or outcome.is_returned)
@@ -416,6 +427,7 @@ class Executor:
     def _save_progress(self, progress: AttemptProgress) -> None:
         with self._lock:
             if running := self._running.get(progress.attempt):
+                self._requeue_dropped(running)
                 status = secrets.masked(progress.status, running.subjob.spec.env)
                 status = status[:STATUS_CHARACTERS]
                 self._progress[progress.attempt] = msgspec.structs.replace(progress, status=status)
@@ -429,5 +441,53 @@ class Executor:
             self._progress.pop(outcome.attempt, None)
             if running is not None:
                 self._window.add(time.monotonic() - running.began)
+                if self._config.files == "local":  # A cluster's master sends tasks in batches.
+                    self._bundler.add(running.subjob, running.task_spec, outcome.result)
         if running is not None:
             self._on_done(outcome)
+
+    # Bundles -------------------------------------------------------------------------------------
+
+    def wanted_after(self, ended: AttemptId) -> int:
+        """Return how many more tasks of an ended attempt's stage are wanted now, for bundles."""
+        with self._lock:
+            if self._waiting or len(self._running) >= len(self._threads):
+                return 0
+            return self._bundler.usual_count(ended) * len(self._threads)
+
+    def _bundle(self, first: _Attempt, process: TaskProcess) -> list[Task]:
+        """Let waiting attempts follow `first`, up to this slot's share, and return their tasks."""
+        if first.followers or process.followers or not process.is_loaded:
+            return []
+        share = min(MAX_FOLLOWERS, len(self._waiting) // len(self._threads))
+        tasks = [attempt.task_spec for attempt in itertools.islice(self._waiting.values(), share)]
+        del tasks[self._bundler.count(first.task_spec, tasks) :]
+        for task in tasks:
+            self._running[task.attempt] = self._waiting.pop(task.attempt)
+            first.followers.append(self._running[task.attempt])
+        return tasks
+
+    def _requeue_dropped(self, attempt: _Attempt) -> None:
+        """Let the followers wait for a slot again, if their process has dropped them."""
+        if attempt.followers and attempt.process and not attempt.process.followers:
+            ids = (follower.task_spec.attempt for follower in attempt.followers)
+            dropped = {id: self._running.pop(id) for id in ids if id in self._running}
+            self._waiting = dropped | self._waiting
+            attempt.followers = []
+            self._dispatch()
+
+    def _follower(self, ended: _Attempt) -> _Attempt | None:
+        """Return the attempt with which the process of an ended attempt continues."""
+        with self._lock:
+            self._requeue_dropped(ended)
+            if not (ended.followers and ended.process):
+                return None
+            follower, *rest = ended.followers
+            if not ended.process.spent and follower.task_spec.attempt in self._running:
+                follower.slot, follower.process = ended.slot, ended.process
+                follower.followers, follower.began = rest, time.monotonic()
+                return follower
+            ended.kill()
+        for follower in ended.followers:  # They may have begun, so they need new attempts.
+            self._report(Outcome(attempt=follower.task_spec.attempt, is_returned=True))
+        return None

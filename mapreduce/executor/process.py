@@ -9,7 +9,7 @@ import os
 import selectors
 import signal
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from multiprocessing.connection import Connection, Pipe
 from pathlib import Path
 from typing import Protocol
@@ -133,6 +133,8 @@ class TaskProcess:
         """Whether the fork may still await its template's imports, which time limits exclude."""
         self._subjob: SubjobSpec | None = None
         """The last subjob that was sent to the child."""
+        self.followers: list[Task] = []
+        """The rest of the bundle that the process is running. Pass each of them to `run`."""
         self.spent = False
         """True if the process can't run further attempts."""
         self.has_failed = False
@@ -161,6 +163,11 @@ class TaskProcess:
     @property
     def has_failed_to_start(self) -> bool:
         return self._process.has_failed_to_start
+
+    @property
+    def is_loaded(self) -> bool:
+        """Whether the process has received a task of its run, and so has loaded the code."""
+        return self._subjob is not None
 
     @property
     def pid(self) -> int:
@@ -263,6 +270,7 @@ class TaskProcess:
         subjob: SubjobSpec,
         task_spec: Task,
         on_progress: Callable[[AttemptProgress], None],
+        followers: Sequence[Task] = (),
     ) -> Outcome:
         """Run an attempt, until it ends, the process dies or the time limit is reached."""
         if self._subjob is not None:
@@ -273,7 +281,12 @@ class TaskProcess:
         if self._endpoint is not None:
             self._endpoint.allow(store_keys.written_by_tasks(subjob.run))
         try:
-            self._channel.send([task_spec] if self._subjob == subjob else [subjob, task_spec])
+            if self.followers:
+                del self.followers[0]
+            else:
+                self.followers = [*followers]
+                tasks = task_spec, *followers
+                self._channel.send(tasks if self._subjob == subjob else (subjob, *tasks))
             self._subjob = subjob
             message = self._outcome(task_spec.attempt, on_progress)
             self._check(subjob, task_spec, message)
@@ -286,6 +299,8 @@ class TaskProcess:
         finally:
             self._channel.clear()
         self._watch.end(message)
+        if message.spent or not message.result:
+            self.followers.clear()
         # Replace the process after a failure under a disk limit, because leftover files would
         # count against the next attempt.
         self.spent |= message.spent or bool(message.error and self.allowance.disk_mb)
@@ -312,7 +327,9 @@ class TaskProcess:
         while not isinstance(message := self._receive(), Outcome):
             if message is None:
                 self._watch.measure()
-            elif message.attempt == attempt:
+            else:
+                self.followers.clear()
+            if message and message.attempt == attempt:
                 self._limited_since += message.waited_s - progress.waited_s
                 progress = message
                 self._watch.records = message.usage.records if message.usage else 0

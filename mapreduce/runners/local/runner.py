@@ -173,6 +173,10 @@ def _run_tasks(
             outcome = done.get(timeout=_TICK_S)
             show(outcome.attempt, outcome.output, has_ended=True)
             preloading.tasks_had_pandas |= outcome.has_pandas
+            if outcome.result and (wanted := executor.wanted_after(outcome.attempt)):
+                # Do this before the outcome can open a stage whose tasks may be slow.
+                driver.handle(msgspec.structs.replace(worker, prefetch=wanted))
+                driver.handle(worker)
             event = _event(outcome)
         except Empty:
             for attempt, output in executor.printed().items():
