@@ -15,7 +15,8 @@ from dynamo.errors import BeingPublished, FileMissing, RequestError
 from dynamo.files import Manifest, Progress
 from dynamo.files.downloads import Batch, Download, begin, fetch
 from dynamo.files.paths import check_downloadable
-from dynamo.files.publishing import Markers, marked, outputs_of, refusal
+from dynamo.files.publishing import Markers, marked, outputs_of
+from dynamo.markers import refusal
 from dynamo.store import Store
 from dynamo.system import atomic, lookup
 from mapreduce.data.inputs import publishing

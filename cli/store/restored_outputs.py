@@ -24,7 +24,8 @@ from dynamo.files import outputs
 from dynamo.files.catalog import calls
 from dynamo.files.manifest import of_small_file
 from dynamo.files.paths import parents
-from dynamo.files.publishing import PUBLISHING, SUCCESS, marked
+from dynamo.files.publishing import marked
+from dynamo.markers import PUBLISHING, SUCCESS
 from dynamo.store import Reading, Store
 from dynamo.system.threads import ThreadPool
 from mapreduce.data.locations import UPDATE

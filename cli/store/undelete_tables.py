@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 
 from dynamo.files.catalog import trash
 from dynamo.files.manifest import Manifest
-from dynamo.files.publishing import enclosing_outputs
+from dynamo.markers import enclosing_outputs
 from mapreduce.data.locations import SUCCESS
 from mapreduce.data.outputs.parts import holds_output, tag_in
 

@@ -15,7 +15,8 @@ import msgspec
 from dynamo.backup.folder import Damaged, Folder
 from dynamo.backup.format import Backup, SavedKey, Segment, Value
 from dynamo.files import of_small_file
-from dynamo.files.publishing import PUBLISHING, SUCCESS, Markers, is_unfinished
+from dynamo.files.publishing import Markers
+from dynamo.markers import PUBLISHING, SUCCESS, is_unfinished
 
 
 class Incomplete(NamedTuple):

@@ -31,14 +31,15 @@ from dynamo.files import Progress, publishing
 from dynamo.files.catalog import damage
 from dynamo.files.chunks import Expected
 from dynamo.files.manifest import Manifest
+from dynamo.markers import PUBLISHING, SUCCESS
 from dynamo.store import Store
 from dynamo.system.threads import ThreadPool
 from dynamo.values import versions
 
 FILES = "/"
 JOBS = "job:"
-SUCCESS = f"/{publishing.SUCCESS}"
-_MARKERS = (publishing.SUCCESS, publishing.PUBLISHING)
+SUCCESS = f"/{SUCCESS}"
+_MARKERS = (SUCCESS, PUBLISHING)
 FILE_PASSES = 3
 REREADS = 20
 """The maximum number of attempts to save a segment whose files keep being replaced."""

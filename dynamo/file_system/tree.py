@@ -20,6 +20,7 @@ from fsspec.spec import AbstractFileSystem
 from dynamo import files
 from dynamo.errors import FileMissing
 from dynamo.files import listing, paths, publishing
+from dynamo.markers import enclosing_outputs
 from dynamo.store import Reading, Store
 
 Info = dict[str, Any]
@@ -225,7 +226,7 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
             self.store,
             lambda: self._listing(prefix, delimiter),
             lambda result: result[0],
-            publishing.enclosing_outputs(prefix[:-1]),
+            enclosing_outputs(prefix[:-1]),
             is_strict=self._is_strict and not _is_deleting.get(),
         )
 

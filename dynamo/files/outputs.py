@@ -11,7 +11,8 @@ from typing import TypeVar
 from dynamo.files.catalog import calls, moves, naming, trash
 from dynamo.files.catalog.moves import Link, Progress
 from dynamo.files.catalog.spool import ByPath, Spool, batches_of
-from dynamo.files.publishing import SUCCESS, outdated_successes
+from dynamo.files.publishing import outdated_successes
+from dynamo.markers import SUCCESS
 from dynamo.store import Reading, Store
 
 Value = TypeVar("Value")

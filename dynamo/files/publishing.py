@@ -1,34 +1,30 @@
 """Detects partly published job output, for readers, copies, listings and backups.
 
-A commit writes the marker `_PUBLISHING` to its folder, removes the old `_SUCCESS`, changes the
-parts, writes the new `_SUCCESS`, and removes the marker (`mapreduce.data.outputs.contract`). So a
-folder is *unfinished* while it contains the marker but no `_SUCCESS`.
-
-A commit may happen while a folder is being read. The data comes from a single run if the folder was
-unfinished neither before nor after the read, and contained the same `_SUCCESS` both times.
+`dynamo.markers` states the rule.
 """
 
 import functools
 import posixpath
 import re
 import time
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable
 from typing import TypeVar
 
 from dynamo.errors import BeingPublished
 from dynamo.files.catalog import calls
 from dynamo.files.manifest import manifests_among
 from dynamo.files.paths import is_path
+from dynamo.markers import (
+    POLL_S,
+    PUBLISHING,
+    SUCCESS,
+    WAIT_S,
+    enclosing_outputs,
+    is_unfinished,
+    refusal,
+)
 from dynamo.store import KEY_LIMIT_BYTES, Store
 
-SUCCESS = "_SUCCESS"
-PUBLISHING = "_PUBLISHING"
-WAIT_S = 2.0
-"""The total time that a process waits for one job's commit, across all calls.
-
-The wait is limited because the commit may have died, or may be the caller's own.
-"""
-POLL_S = 0.05
 _PART = re.compile(
     r"([^/=]+=[^/]*/)*"
     r"((part|\w+(-\d+)?-[mr])-\d{5,}[^/]*|merged(\.(csv|tsv|jsonl))?(\.(gz|bz2|xz|zst|lz4))?)"
@@ -79,33 +75,6 @@ def is_part(name: str) -> bool:
     [True, False, False]
     """
     return _PART.fullmatch(name) is not None
-
-
-def is_unfinished(folder: str, exists: Callable[[str], bool]) -> bool:
-    """Return whether `folder` contains `_PUBLISHING` but no `_SUCCESS`."""
-    marker = posixpath.join(folder, PUBLISHING)
-    success = posixpath.join(folder, SUCCESS)
-    return exists(marker) and not exists(success)
-
-
-def refusal(folder: str) -> str:
-    """Return the error message for reading a folder in which a job is publishing its output."""
-    return (
-        f"a job is publishing its output in {folder!r}, so files may be missing there: try again "
-        "when it has ended. If it has died, run it again. Outside the store, its old files are in "
-        f"{posixpath.join(folder, '_backup-*')!r} (docs/guides/tables.md#after-a-killed-commit)"
-    )
-
-
-def enclosing_outputs(folder: str) -> Iterator[str]:
-    """Yield the ancestors of a partition folder that may be the job's output folder.
-
-    >>> list(enclosing_outputs("/out/y=1/m=2")), list(enclosing_outputs("/out/other"))
-    (['/out/y=1', '/out'], [])
-    """
-    while "=" in posixpath.basename(folder):
-        folder = posixpath.dirname(folder)
-        yield folder
 
 
 def outputs_of(paths: Iterable[str]) -> set[str]:

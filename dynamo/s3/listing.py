@@ -12,6 +12,7 @@ from dynamo.files import publishing
 from dynamo.files.listing import summaries
 from dynamo.files.manifest import Manifest, manifests_among
 from dynamo.files.paths import MARKER
+from dynamo.markers import PUBLISHING
 from dynamo.s3 import buckets, documents, keys
 from dynamo.s3.call import Call
 from dynamo.s3.documents import Xml, elements, escaped
@@ -158,7 +159,7 @@ def _entries(
             spares_s3_clients=True,
         )
     except BeingPublished as error:  # an S3 client must list a folder in order to delete it
-        remedy = f"To delete the folder, first delete the object {publishing.PUBLISHING} in it"
+        remedy = f"To delete the folder, first delete the object {PUBLISHING} in it"
         raise BeingPublished(f"{error}. {remedy}") from None
 
 

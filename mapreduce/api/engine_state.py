@@ -41,6 +41,8 @@ class EngineState:
     """The column types of the tables that the user's code has returned so far."""
     output_types: KnownTypes | None = None
     """The column types of the task's output, if tracked, as they are for a `Dataset`."""
+    stores_columns: bool = False
+    """True if only this program reads the task's pickled output, so rows can be in columns."""
     memory_bytes: int = 256 << 20
     """How much the task may buffer before it spills to disk, as set on the `Job`."""
     reasons_for_rows: set[str] = field(default_factory=set)

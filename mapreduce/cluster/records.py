@@ -21,7 +21,7 @@ from dynamo.keyfiles import Role
 from dynamo.own_keys import is_own
 from dynamo.store import VALUE_LIMIT_BYTES, Store, check_value
 from dynamo.values.versions import NOTHING_SEEN
-from mapreduce.cluster import output_removal
+from mapreduce.cluster import output_removal, side_file_uploads
 from mapreduce.data import inputs, outputs
 from mapreduce.data.locations import KEYS, PUBLISHING, RUNS, UPDATE, is_url
 from mapreduce.data.outputs import commit_locking, snapshots
@@ -33,7 +33,7 @@ from mapreduce.engine.runs import piece_deletion, tables
 from mapreduce.engine.runs.run import End
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.engine.scheduling.status import AttemptStatus, JobStatus, StageStatus
-from mapreduce.engine.usercode.shipping import sidefiles, source_check
+from mapreduce.engine.usercode.shipping import source_check
 from mapreduce.errors import JobError, TermOver
 from mapreduce.features.checks import check_scans, check_spec
 from mapreduce.features.report.record import JobRecord as JobRecord  # a documented import path
@@ -433,7 +433,7 @@ def remove(store: Store, record: JobRecord, with_output: bool) -> str | None:
     warning = output_removal.remove(store, record, spec) if with_output else None
     if spec is not None:
         with contextlib.suppress(CorruptData):
-            sidefiles.remove(store, spec)
+            side_file_uploads.remove(store, spec)
     forget_latest_run(store, record.run)
     status = store_keys.status(record.name)
     store.multi_delete([key for key in keys_of(store, record.name) if key != status])

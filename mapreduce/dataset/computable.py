@@ -17,9 +17,9 @@ from mapreduce.dataset.base import batch_formats, operations
 from mapreduce.dataset.base.arguments import checked_shard
 from mapreduce.dataset.base.fields import function_of, names_in
 from mapreduce.dataset.options import ActionOptions, ToJobOptions, WriteOptions
-from mapreduce.dataset.plan import explanation, filtered_joins, sizes, sources
+from mapreduce.dataset.plan import filtered_joins, sizes, sources
 from mapreduce.dataset.plan.nodes import Apply, Node, Shuffle, Source, Union
-from mapreduce.dataset.running import actions, computing, frames, iteration, taking
+from mapreduce.dataset.running import actions, computing, frames, taking
 from mapreduce.dataset.shuffles import aggregation
 from mapreduce.dataset.verbs import batches, keying, summaries
 from mapreduce.errors import JobError
@@ -456,6 +456,8 @@ class Computable(Advised, Generic[T_co]):
             >>> list(Dataset.range(5).iter_batches(2))
             [[0, 1], [2, 3], [4]]
         """
+        from mapreduce.dataset.running import iteration  # few programs need it
+
         settings = merge_options(runner, cluster, processes, reuse, options)
         size = as_count("size", size, 1)
         shard = checked_shard(shard)
@@ -736,5 +738,7 @@ class Computable(Advised, Generic[T_co]):
         return {"small_sides": small_sides, **filters}
 
     def __repr__(self) -> str:
+        from mapreduce.dataset.plan import explanation  # few programs need it
+
         job = self.to_job(format=actions.WITH_TABLES)
         return f"<Dataset>\n{explanation.explain(job)}"

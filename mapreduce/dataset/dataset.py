@@ -38,7 +38,7 @@ from mapreduce.dataset.computable import Computable, On, T_co, merge_options
 from mapreduce.dataset.csv_types import declared_types, missing_values
 from mapreduce.dataset.csv_types.declared_types import Schema
 from mapreduce.dataset.options import ActionOptions, AsyncNeeds, ResourceNeeds
-from mapreduce.dataset.plan import layout, row_joins, sources, window_shuffles
+from mapreduce.dataset.plan import layout, sources
 from mapreduce.dataset.plan.nodes import (
     Apply,
     Join,
@@ -50,7 +50,7 @@ from mapreduce.dataset.plan.nodes import (
     split_salts,
 )
 from mapreduce.dataset.running import computing, frames
-from mapreduce.dataset.shuffles import aggregation, directions, joins, positions, sql_aggregates
+from mapreduce.dataset.shuffles import aggregation, directions, joins, positions
 from mapreduce.dataset.shuffles.portions import GroupsAsItems
 from mapreduce.dataset.shuffles.whole_groups import MapWholeGroups
 from mapreduce.dataset.verbs import (
@@ -489,7 +489,7 @@ class Dataset(Computable[T_co]):
         if isinstance(function, str):
             condition = sql_verbs.filtering(function, values)
             if not (per_task or any(resources.values())):
-                return Dataset(window_shuffles.node_for(self._node, condition))
+                return self._with_sql(condition)
             if condition.expressions[0].partitions:
                 raise JobError("a window function takes no per_task or resources: remove them")
             return self._apply(condition, per_task=per_task, needs=resources)
@@ -682,7 +682,7 @@ class Dataset(Computable[T_co]):
             >>> orders.with_columns(columns, values={"rate": 0.25}).collect()
             [{'town': 'OSLO', 'price': 8, 'tax': 2.0}]
         """
-        return Dataset(window_shuffles.node_for(self._node, sql_verbs.adding(columns, values)))
+        return self._with_sql(sql_verbs.adding(columns, values))
 
     def select(self, *names: str | Sequence[str]) -> Dataset[dict[str, Any]]:
         """Keep only the named fields of each row, in the given order.
@@ -832,6 +832,8 @@ class Dataset(Computable[T_co]):
             >>> orders.aggregate("user", n="count", total=("price", "sum")).collect()
             [{'user': 'ann', 'n': 2, 'total': 7}]
         """
+        from mapreduce.dataset.shuffles import sql_aggregates  # few programs need it
+
         return self._shuffle(*sql_aggregates.operations_for(key, results), reducers=reducers)
 
     @overload
@@ -1296,6 +1298,8 @@ class Dataset(Computable[T_co]):
                 "no match: remove `broadcast=True`"
             )
         if on is not None:
+            from mapreduce.dataset.plan import row_joins  # only joins need it
+
             theirs, names = row_joins.with_left_names(_node_of(other), on, how)
             sides = self._node, theirs
             left, right = map(Dataset[Any], row_joins.keyed(sides, names))
@@ -1348,6 +1352,11 @@ class Dataset(Computable[T_co]):
     ) -> Dataset[Any]:
         needs = checked_needs(needs or {})
         return Dataset(Apply((self._node,), chain, needs, checked_per_task(per_task)))
+
+    def _with_sql(self, operation: sql_verbs.SqlFilter | sql_verbs.WithColumns) -> Dataset[Any]:
+        from mapreduce.dataset.plan import window_shuffles  # only SQL needs it
+
+        return Dataset(window_shuffles.node_for(self._node, operation))
 
     def _shuffle(self, before: Operation, after: Operation, **options: Any) -> Dataset[Any]:
         check_reducers(options["reducers"])

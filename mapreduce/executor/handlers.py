@@ -110,9 +110,7 @@ def _run_map_or_reduce(
         task.context._engine.hide_secrets = functools.partial(secrets.masked, env=env)
         task.context._engine.waited_s = sites.waits.stopwatch()
         with (
-            loaded.recorder.task(
-                subjob, task_spec, host.scratch, loaded.code.kept_loads
-            ) as reads_of,
+            loaded.recorder.task(task_spec, host.scratch, loaded.code.kept_loads) as reads_of,
             _report_progress(host.reporter, task),
             host.meter.measuring(task),
             loaded.reloads.measuring(),

@@ -116,9 +116,7 @@ def load_in_pool(
 def _loader(values_path: str, load: Callable[[], Any], stack: contextlib.ExitStack) -> Loader:
     if not values_path:
         return Loader(load)
-    from mapreduce.engine.usercode.own_modules import (
-        task_values,  # many jobs have no modules of their own
-    )
+    from mapreduce.engine.usercode.own_modules import task_values  # slow to import
 
     values = stack.enter_context(contextlib.closing(task_values.ProgramValues(values_path)))
     return Loader(functools.partial(values.load, load), values.check_tables)
@@ -203,7 +201,7 @@ class CodeLoader:
             imports.enter_context(lookups.required(spec.code.program_variables))
             loader = imports.enter_context(loader_for(spec, code, run, self._scratch))
             imports.callback(forget_modules, set(sys.modules))
-            recorder = Recorder(spec, self._scratch)
+            recorder = Recorder(spec, self._scratch, side_files.tables)
             try:
                 load = functools.partial(recorder.load, loader.load)
                 task_code = TaskCode(spec, load, side_files, keep=self._keep)

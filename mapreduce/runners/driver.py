@@ -41,10 +41,10 @@ from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.events import AttemptId, JobState
 from mapreduce.engine.usercode.shipping import modules, sidefiles
 from mapreduce.errors import JobError, JobFailed
+from mapreduce.features import reuse
 from mapreduce.features.checks import check_spec
 from mapreduce.features.outcomes import FullResult
 from mapreduce.features.report.reporter import FullReporter
-from mapreduce.features.reuse.effects import fingerprinting
 from mapreduce.features.reuse.local.cache_folder import CacheFolder
 from mapreduce.features.reuse.messages import Query
 from mapreduce.features.reuse.requests import FingerprintCode, Look, Resources, UseCache
@@ -265,7 +265,7 @@ class Driver:
 
     def _take_fingerprints(self, query: Query | None = None) -> FullResult:
         name = f"{self.run.id}.code"
-        subjob_spec, task_spec = fingerprinting(self.run, name, query, self._began_ns)
+        subjob_spec, task_spec = reuse.effects.fingerprinting(self.run, name, query, self._began_ns)
         return self.fingerprint(msgspec.structs.replace(subjob_spec, code=self._code), task_spec)
 
     def _unify_schemas(self, parts: Sequence[Part]) -> list[Part]:

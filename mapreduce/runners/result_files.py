@@ -11,14 +11,17 @@ import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from operator import call
+from typing import TYPE_CHECKING
 
 from dynamo.errors import DynamoError
-from dynamo.files.downloads import Retry
 from dynamo.store import Store
 from mapreduce.data.outputs import Output, appends, holds_output, snapshots
 from mapreduce.data.outputs.snapshots import ReadPart, Success
 from mapreduce.engine.runs import named_files
 from mapreduce.terminal import safe_name
+
+if TYPE_CHECKING:
+    from dynamo.files.downloads import Retry
 
 Snapshot = tuple[Sequence[str], ReadPart]
 """The names of an output's files, and the function that reads them."""
@@ -37,7 +40,7 @@ class ResultFiles:
     parts: Sequence[str]
     is_own: Callable[[Success], bool]
     """A predicate that recognizes the run's own `_SUCCESS`."""
-    retry: Retry = call
+    retry: "Retry" = call
     has_warned: bool = False
 
     def snapshot(self) -> Snapshot:

@@ -24,7 +24,7 @@ from dynamo import files
 from dynamo.cli.mapreduce import main as mapreduce_main
 from dynamo.cli.options import open_master
 from dynamo.errors import DynamoError
-from dynamo.files.publishing import PUBLISHING
+from dynamo.markers import PUBLISHING
 from mapreduce.errors import JobError
 from tests.cli.pages import assert_prints, blocks, commands
 from tests.integration.job_cluster import HeldJob, JobCluster

@@ -44,6 +44,10 @@ class FileTooLarge(JobError):
     """A format would have to hold more of a file in memory than its limit allows."""
 
 
+class RaggedRow(bytes):
+    """A row whose number of fields differs from the header's, re-encoded as a CSV line."""
+
+
 class Batch:
     """A group of records from one slice, which can be iterated once.
 

@@ -3,8 +3,9 @@
     file   = *frame
     frame  = magic (8 bytes)  CRC-32 of the body (4, big-endian)  length of the body (8)  body
     magic  = mark 00
-    body   = ((pairs / items) [types]) / table, in which each `mark` is replaced with `mark 01`
+    body   = ((pairs / rows / items) [types]) / table, in which each `mark` is replaced with `mark 01`
     pairs  = a pickled list of pairs, protocol 5, which ends with "."
+    rows   = a pickled dict of columns, for pairs (`NO_KEY`, row); only in temporary results
     items  = pairs in columns (`columnar.arrays`); only between steps, and in temporary results
     types  = encoded `known_types.ColumnTypes`  its length (4)  "T"
     table  = a stream of Arrow's IPC format, which begins with FF; only between two steps
@@ -14,7 +15,10 @@ reader that starts inside a frame therefore finds the next one by its magic, eve
 contain files of this format.
 """
 
+import contextlib
+import functools
 import io
+import itertools
 import pickle
 import struct
 from collections.abc import Iterable, Iterator
@@ -27,6 +31,7 @@ from mapreduce.columns.known_types import NO_TYPES, ColumnTypes, KnownTypes
 from mapreduce.data import codecs, columnar
 from mapreduce.data.columnar import tables
 from mapreduce.data.columnar.tables import ItemTable
+from mapreduce.data.dicts import dicts_of
 from mapreduce.data.formats import plain_pickles, value_pickles
 from mapreduce.data.formats.contract import (
     Batch,
@@ -39,6 +44,7 @@ from mapreduce.data.formats.contract import (
 from mapreduce.data.formats.ranges import BlocksReader, bytes_from, stop_of, whole_file
 from mapreduce.data.formats.text.textfile import place
 from mapreduce.data.formats.wanted import ItemBatch, Wanted
+from mapreduce.data.row_loops import alike_columns, classes_of
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
 from mapreduce.moved_names import Unpickler
@@ -65,7 +71,7 @@ pairs are joined to about this size before they are converted to a table.
 class Frame(NamedTuple):
     """A decoded frame, which starts at byte `position` of its file.
 
-    `content` is a list of pairs, an `ItemTable` of pairs, or a `pyarrow.Table`.
+    `content` is a list of pairs, a dict of columns, an `ItemTable` of pairs, or a `pyarrow.Table`.
     """
 
     position: int
@@ -91,6 +97,8 @@ class ReadPickle(ReadFormat):
         for frame in self._frames(part, reader):
             if isinstance(frame.content, list):
                 yield Batch(frame.content).with_types(frame.column_types)
+            elif isinstance(frame.content, dict):
+                yield _batch_of_rows(frame.content).with_types(frame.column_types)
             elif isinstance(frame.content, ItemTable) and wanted.as_tables:
                 numbers = range(frame.content.size)
                 yield ItemBatch(frame.content, numbers.__iter__).with_types(frame.column_types)
@@ -163,14 +171,16 @@ class TypedEncoder(BlockEncoder):
     """A pickle encoder that stores the column types known so far in each frame.
 
     The types are repeated because a task may read any frame alone. Types that no frame has
-    recorded by the end are written in an empty frame.
+    recorded by the end are written in an empty frame. With `in_columns`, rows are stored by
+    column, which takes half the space and loads faster.
     """
 
-    def __init__(self, form: WritePickle, known: KnownTypes) -> None:
+    def __init__(self, form: WritePickle, known: KnownTypes, *, in_columns: bool = False) -> None:
         compressor = None if form.compress == "no" else codecs.Compressor(form.compress)
         super().__init__(self._frame, b"", compressor)
         self._form = form
         self._known = known
+        self._in_columns = in_columns
         self._written = NO_TYPES
         self._encoded = ""
 
@@ -181,6 +191,9 @@ class TypedEncoder(BlockEncoder):
         return self._encoded
 
     def _frame(self, pairs: list[Pair]) -> bytes:
+        if self._in_columns and (columns := _columns_of(pairs)):
+            with contextlib.suppress(Exception):  # `write` names the pair that can't be pickled
+                return _framed(value_pickles.dumps(columns), self._types_to_write())
         return self._form.write(pairs, self._types_to_write())
 
     def add_items(self, pairs: ItemTable) -> Iterator[tuple[bytes, int]]:
@@ -214,6 +227,23 @@ def _framed(body: bytes, encoded_types: str = "") -> bytes:
     if MARK in body:
         body = body.replace(MARK, ESCAPED)
     return _HEAD.pack(MAGIC, crc32(body), len(body)) + body
+
+
+def _columns_of(pairs: list[Pair]) -> dict[str, list[Any]] | None:
+    """Return the columns of stored items, if all are dicts with the same fields in one order."""
+    if not pairs or type(first := pairs[0][1]) is not dict or classes_of(first) != {str}:
+        return None
+    keys, rows = map(list, zip(*pairs))
+    names = list(first)
+    columns = alike_columns(rows, names)
+    are_items = classes_of(keys) == {bytes} and keys.count(NO_KEY) == len(keys)
+    return columns if columns and are_items and all(map(names.__eq__, map(list, rows))) else None
+
+
+def _batch_of_rows(columns: dict[str, list[Any]]) -> Batch:
+    """Return a batch that builds each row only when it is needed, in memory that was just freed."""
+    keys = functools.partial(itertools.repeat, NO_KEY)
+    return Batch(list(zip(*columns.values())), keys, functools.partial(dicts_of, list(columns)))
 
 
 def _joined(frames: Iterator[Frame]) -> Iterator[Frame]:
@@ -270,7 +300,7 @@ def _loaded(body: bytes, part: Slice, start: int, trust: bool) -> Any:
 
             return table_frames.decoded(body)
         pairs = Unpickler(io.BytesIO(body)).load() if trust else plain_pickles.loads(body)
-        return pairs if isinstance(pairs, list) else list(pairs)
+        return pairs if isinstance(pairs, list | dict) else list(pairs)
     except plain_pickles.NotPlain as needed:
         raise BadRecord(
             f"{place(part, start)}: these pairs need {shown(str(needed))}, but pickles that may be "

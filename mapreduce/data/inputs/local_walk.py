@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
-from dynamo.files.publishing import enclosing_outputs
+from dynamo.markers import enclosing_outputs
 from dynamo.system import lookup
 from mapreduce.data.inputs.naming import (
     WILDCARDS,

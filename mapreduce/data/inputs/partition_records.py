@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import mapreduce.data.inputs.probes as probes
-from dynamo.files.publishing import refusal
+from dynamo.markers import refusal
 from mapreduce.data.formats.partition_types import Record, record_in
 from mapreduce.data.inputs.naming import split_glob
 from mapreduce.data.inputs.publishing import InCommit

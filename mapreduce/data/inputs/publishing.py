@@ -1,6 +1,6 @@
 """Prevents a job from reading an incomplete set of files while another job commits them.
 
-This applies the rule in `dynamo.files.publishing` to inputs on any file system. A listing
+This applies the rule in `dynamo.markers` to inputs on any file system. A listing
 is not atomic, so it may miss both the `_PUBLISHING` marker and some parts. Readers therefore
 check afterwards whether a commit happened meanwhile, and list again if so.
 """
@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from dynamo.errors import BeingPublished
-from dynamo.files.publishing import (
+from dynamo.markers import (
     POLL_S,
     PUBLISHING,
     SUCCESS,

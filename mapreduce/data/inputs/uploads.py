@@ -14,15 +14,18 @@ splits are planned as if it were complete, so tasks see the same records as in a
 import hashlib
 import re
 from collections.abc import Mapping
+from typing import TYPE_CHECKING
 
 import msgspec
 
-from dynamo import files
 from dynamo.errors import UNDECODABLE, FileMissing
 from dynamo.store import Store
 from mapreduce.data.formats.partition_types import Record
 from mapreduce.data.slices import COMPLETE, Missing
 from mapreduce.errors import InputMissing
+
+if TYPE_CHECKING:
+    from dynamo.files import Manifest
 
 FOLDER = "/uploads"
 LISTS = f"{FOLDER}/lists"
@@ -71,15 +74,17 @@ def is_own(path: str) -> bool:
     return is_list(path) or bool(re.match(f"{FOLDER}/{_DIGEST}/", path))
 
 
-def listed(store: Store, path: str) -> list[tuple[str, ListedFile, files.Manifest | None]]:
+def listed(store: Store, path: str) -> "list[tuple[str, ListedFile, Manifest | None]]":
     """Return the name, entry and manifest of each file in an upload list, in order.
 
     Raises `InputMissing` if the list or any uploaded file no longer exists.
     """
+    from dynamo.files import stat_many  # only a cluster needs it
+
     try:
         entries = read_list(store, path)
         stored = (entry.path for entry in entries.values() if is_stored(entry.missing))
-        manifests = files.stat_many(store, stored)
+        manifests = stat_many(store, stored)
     except FileMissing as error:
         raise InputMissing(error.path, "`mapreduce submit` uploads it again") from error
     return [(name, entry, manifests.get(entry.path)) for name, entry in entries.items()]
@@ -94,6 +99,8 @@ def as_list(entries: Mapping[str, ListedFile]) -> bytes:
 
 def read_list(store: Store, path: str) -> dict[str, ListedFile]:
     """Return an upload list's entries by file name, or raise `FileMissing` or `InputMissing`."""
+    from dynamo import files  # only a cluster needs it
+
     listing = b"".join(files.read(store, path))
     try:
         entries = msgspec.json.decode(listing, type=dict[str, str | ListedFile])

@@ -5,7 +5,6 @@ Start with `contract`, which defines the interface and the commit protocol.
 
 from pathlib import Path
 
-from dynamo.fencing import FencedStore
 from dynamo.store import Store
 from mapreduce.data.locations import KEYS, Files, check_not_collapsed, is_url
 from mapreduce.data.outputs.contract import Output, PartWriter
@@ -84,7 +83,7 @@ def _open(
 
         return StoreOutput(store, path, run, owner)
     tree = _open_tree(path, is_intermediate)
-    if isinstance(store, FencedStore):
+    if hasattr(store, "confirmed_time"):  # a `FencedStore`
         tree.check_leader = store.confirmed_time
     return tree
 

@@ -6,7 +6,7 @@ starting again. For that purpose each append records a `Log` in `_SUCCESS`. Whil
 absent during the commit, `_PUBLISHING` contains the same record.
 
 Any other commit writes both files without the record, and older tables lack it too.
-That ends the log, and a reader then waits and lists again (`dynamo.files.publishing`).
+That ends the log, and a reader then waits and lists again (`dynamo.markers`).
 """
 
 import contextlib
@@ -18,7 +18,7 @@ from typing import Annotated, Any, NamedTuple
 import msgspec
 
 from dynamo.errors import BeingPublished
-from dynamo.files.publishing import PUBLISHING, SUCCESS, enclosing_outputs
+from dynamo.markers import PUBLISHING, SUCCESS, enclosing_outputs
 from mapreduce.data.formats import partition_types
 from mapreduce.data.locations import UPDATE
 from mapreduce.data.outputs.parts import tag_in

@@ -188,3 +188,10 @@ def made_by_commit(names: Iterable[str], is_chosen: Choice = is_part) -> list[st
     """
     ours = (name for name in names if name == SUCCESS or (is_part(name) and is_chosen(name)))
     return sorted(ours, key=lambda name: name != SUCCESS)
+
+
+class PickledOutput(msgspec.Struct, frozen=True):
+    """An earlier job's folder, with the name and the digests of each of its pickled files."""
+
+    folder: str
+    digests: tuple[tuple[str, bytes], ...]

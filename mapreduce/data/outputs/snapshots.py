@@ -10,14 +10,11 @@ import functools
 from collections.abc import Callable, Iterable, Iterator
 from operator import call
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import mapreduce.data.outputs.appends as appends
-from dynamo import files
 from dynamo.errors import DynamoError, FileMissing
-from dynamo.files.catalog import calls
-from dynamo.files.downloads import Retry, read_blocks
-from dynamo.files.publishing import PUBLISHING, refusal
+from dynamo.markers import PUBLISHING, refusal
 from dynamo.store import Store
 from mapreduce.data.inputs.publishing import InCommit, between_commits, check_same
 from mapreduce.data.locations import KEYS, is_url
@@ -25,6 +22,9 @@ from mapreduce.data.outputs.contract import Output
 from mapreduce.data.outputs.parts import tag_in
 from mapreduce.data.outputs.tree import TreeOutput
 from mapreduce.data.parallel import in_parallel
+
+if TYPE_CHECKING:
+    from dynamo.files.downloads import Retry
 
 Listing = TypeVar("Listing")
 Success = dict[str, Any] | None
@@ -87,7 +87,9 @@ def _content(folder: Output, path: str) -> bytes | None:
     return None
 
 
-def pin(folder: Output, store: Store | None, names: Iterable[str], retry: Retry = call) -> ReadPart:
+def pin(
+    folder: Output, store: Store | None, names: Iterable[str], retry: "Retry" = call
+) -> ReadPart:
     """Return a function that reads the present contents of the files `names`, or raises.
 
     A file that is missing now causes an error only when it is read.
@@ -97,6 +99,9 @@ def pin(folder: Output, store: Store | None, names: Iterable[str], retry: Retry 
         return (_UrlFiles if is_url(path) else _LocalFiles)(folder, names).read
     if path.startswith(KEYS):
         return folder.read  # raises an error that explains how to read the keys
+    from dynamo.files import downloads, newest  # only a cluster needs these modules
+    from dynamo.files.catalog import calls
+
     assert store is not None
     # The store keeps the chunks of replaced files for a while, so their manifests remain usable.
     readings = dict(calls.read_all(store, (f"{path}/{name}" for name in names)))
@@ -106,7 +111,8 @@ def pin(folder: Output, store: Store | None, names: Iterable[str], retry: Retry 
         if file not in readings:
             raise FileMissing(file)
         try:
-            yield from read_blocks(store, files.newest(file, readings[file]), lambda _: None, retry)
+            manifest = newest(file, readings[file])
+            yield from downloads.read_blocks(store, manifest, lambda _: None, retry)
         except DynamoError as error:
             if store.get(file).values != readings[file].values:
                 raise _replaced(folder) from error

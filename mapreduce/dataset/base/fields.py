@@ -12,10 +12,9 @@ from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.wanted import Wanted, squeezed
 from mapreduce.errors import JobError
-from mapreduce.values.frozen import frozen
 
 
-@frozen
+@dataclass(frozen=True)
 class Field:
     """A key function that returns one field of an item.
 

@@ -90,6 +90,7 @@ class Operation:
     """True if the operation may stop before it has read all of its input."""
     completes_join: ClassVar[bool] = False
     """True if the operation turns a join's internal pairs into the items that the user sees."""
+    uses_sql: ClassVar[bool] = False
     csv_refusal: str = ""
     """For a reading operation, why no types were inferred. Its task must not read a CSV file."""
 

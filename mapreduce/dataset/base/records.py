@@ -6,11 +6,18 @@ from dataclasses import field
 
 from mapreduce.api import Context, Pair
 from mapreduce.data.columnar.tables import ItemTable, Same
-from mapreduce.data.formats.delimited.rows import RaggedRow
+from mapreduce.data.formats.contract import RaggedRow
 from mapreduce.data.formats.pickled import NO_KEY, unpacked
 from mapreduce.data.formats.tabular import as_row, flat
 from mapreduce.data.formats.wanted import Wanted
-from mapreduce.dataset.base.operations import Aliasing, Items, KeepsRows, OnTables, Operation
+from mapreduce.dataset.base.operations import (
+    Aliasing,
+    Items,
+    KeepsRows,
+    OnTables,
+    Operation,
+    TypesAround,
+)
 from mapreduce.engine.usercode import current
 from mapreduce.values.frozen import frozen
 
@@ -126,6 +133,12 @@ class Pack(KeepsRows):
 
     is_result: bool = field(default=False, kw_only=True)
     """True if the user may receive the items as Python objects."""
+    is_temporary: bool = field(default=False, kw_only=True)
+    """True if the records are an action's result that no other program reads."""
+
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        context._engine.stores_columns = self.is_temporary
+        return super().run(items, types, context)
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         return packed(items)

@@ -2,9 +2,9 @@
 
 import functools
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import cast
+from typing import Any, cast
 
 from mapreduce.api import Context, Step, TaskObject, inputs_in
 from mapreduce.data.columnar.stream import TableStream
@@ -15,14 +15,7 @@ from mapreduce.dataset.base.records import Pairs, RejectInvalid, Values
 from mapreduce.dataset.csv_types.declared_types import Typed
 from mapreduce.dataset.csv_types.inferred_types import Inferred
 from mapreduce.dataset.csv_types.spellings import Respell, Spellings
-from mapreduce.dataset.plan import (
-    call_stack,
-    column_flow,
-    filtered_fields,
-    gates,
-    refused_draws,
-    table_path,
-)
+from mapreduce.dataset.plan import call_stack, column_flow, refused_draws, table_path
 from mapreduce.dataset.plan.function_seeds import FunctionSeeds, first_name
 from mapreduce.dataset.shuffles import key_kinds
 from mapreduce.dataset.shuffles.aggregation import PartialRows
@@ -33,7 +26,6 @@ from mapreduce.dataset.verbs.batches import FromFile, ToRows, ToTables, limits
 from mapreduce.dataset.verbs.chance import SpreadKeys
 from mapreduce.dataset.verbs.groups import AllValues
 from mapreduce.dataset.verbs.keying import KeyBy
-from mapreduce.dataset.verbs.sql_verbs import UsesSql
 from mapreduce.dataset.verbs.summaries import First
 from mapreduce.engine.plan import plan_version
 from mapreduce.engine.usercode import current
@@ -137,7 +129,11 @@ class _Method(OwnMethod):
         types = context._engine.input_types
         aliasing = Aliasing.NONE
         operations = _for_task(self.__self__.operations, self.wanted)
-        operations, searches = filtered_fields.connect(operations)
+        searches: Mapping[int, Any] = {}
+        if any(operation.uses_sql for operation in operations):
+            from mapreduce.dataset.plan import filtered_fields  # only SQL needs it
+
+            operations, searches = filtered_fields.connect(operations)
         call_stack.reserve(operations, context)
         wanted_after = self.__self__.wanted_after
         knows_input = any(first.reads_files for first in operations[:1])
@@ -161,6 +157,8 @@ class _Method(OwnMethod):
             if at and at == self.__self__.recomputed:
                 items = refused_draws.RECOMPUTED.watch_before(operations, at, items, context, seeds)
             if context._engine.gate_at:
+                from mapreduce.dataset.plan import gates  # only `skip_bad_records` needs it
+
                 items = gates.with_gate(operations, at, items, context._engine.gate_at)
             if knows_input and _mixes_files(operation):
                 items = _input_known_before(items)
@@ -210,7 +208,7 @@ def mark_chains_before_splits(steps: Sequence[Step]) -> None:
             chain.feeds_split = True
         split_at = refused_draws.last_split_in(chain.operations)
         for operation in chain.operations if feeds_split else chain.operations[:split_at]:
-            if isinstance(operation, UsesSmallSide):
+            if isinstance(operation, UsesSmallSide) and not operation.load:
                 feeding.add(id(step.broadcast[operation.index]))
         return feeds_split or split_at > 0
 
@@ -337,7 +335,7 @@ def _wanted(operations: Sequence[Operation], wanted: Wanted, as_tables: bool) ->
 def _only_grouped(operations: Sequence[Operation]) -> tuple[str, ...]:
     """Return the fields that pass untouched from a task's reader to the key of an aggregation."""
     match operations:
-        case [_, *between, PartialRows() as last] if all(isinstance(o, UsesSql) for o in between):
+        case [_, *between, PartialRows() as last] if all(op.uses_sql for op in between):
             used = functools.reduce(
                 Wanted.plus, (o.wanted(ONLY_NAMES) for o in between), ONLY_NAMES
             )

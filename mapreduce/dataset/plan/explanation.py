@@ -61,7 +61,7 @@ def _path(chain: Any, has_tables: bool, small_sides: list[bool]) -> tuple[str, b
         if isinstance(operation, FromFile | ToTables | MapTables):  # each item is a table
             are_tables = True
         elif isinstance(operation, LookupJoin):
-            are_tables &= small_sides[operation.index]
+            are_tables &= not operation.load and small_sides[operation.index]
         else:
             are_tables &= table_path.keeps_tables(operation)
             are_tables |= table_path.begins_tables(operations, at)

@@ -90,7 +90,7 @@ def wanted_after(
         assert isinstance(chain, Chain)  # a dataset has no other mappers and reducers
         of_chain[chain] = wanted
         for operation in reversed(chain.operations):
-            if isinstance(operation, UsesSmallSide):
+            if isinstance(operation, UsesSmallSide) and not operation.load:
                 ask(step.broadcast[operation.index], wanted)
             wanted = wanted_before(operation, wanted)
         return wanted

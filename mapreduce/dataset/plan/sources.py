@@ -15,9 +15,7 @@ from mapreduce.columns.exact_columns import NO_TYPE, OTHERS, UNKNOWN, Columns
 from mapreduce.data import formats, inputs
 from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats import hive
-from mapreduce.data.formats.delimited import item_tables
 from mapreduce.data.formats.delimited.row_borders import FIELD_CHARACTERS
-from mapreduce.data.formats.delimited.rows import ReadRows
 from mapreduce.data.formats.options import Spelling
 from mapreduce.data.inputs import Files, InputSpec, content_sizes
 from mapreduce.data.inputs.numbers import parsed
@@ -276,12 +274,14 @@ def has_tables(job_input: Input, store: Callable[[], Store | None]) -> bool:
         frames = (frame.pairs for frame in job_input.path._frames() if frame.size)
         return isinstance(next(frames, None), ItemTable)
     if name in MAY_BE_CSV and (files := _files(job_input, store())):
+        from mapreduce.data.formats.delimited import item_tables, rows  # few jobs need them
+
         form = formats.reading(job_input.format or "")
         parses = item_tables.are_worthwhile(files)
         forms = (form.of_file(file.path) for file in files if not file.stand_in)
         return all(
             parses and fmt.has_item_tables
-            if isinstance(fmt, ReadRows)
+            if isinstance(fmt, rows.ReadRows)
             else hasattr(fmt, "read_wanted")
             for fmt in forms
         )
@@ -319,7 +319,7 @@ def file_schemas(
             with contextlib.suppress(DynamoError, OSError):  # the job may never reach this file
                 if hasattr(form, "row_type"):
                     columns = [field.name for field in form.row_type(part, reader)]
-                elif isinstance(form, ReadRows) and form.has_item_tables:
+                elif getattr(form, "has_item_tables", False):
                     batches = form.read(part, reader)
                     columns = next((batch.column_types.columns for batch in batches), UNKNOWN)
             yield dict.fromkeys([*columns, *hive.columns_in(part.path)], NO_TYPE)

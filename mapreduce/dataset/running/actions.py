@@ -95,7 +95,7 @@ def job_of(
     if output_format in (WITH_TABLES, FOR_ARROW):
         # Workers must not write tables if this program lacks pyarrow to read them.
         pack = records.PackTables if importlib.util.find_spec("pyarrow") else records.Pack
-        writer: Operation = pack(is_result=output_format == WITH_TABLES)
+        writer: Operation = pack(is_result=output_format == WITH_TABLES, is_temporary=True)
         written = "pickle"
     else:
         writer, written = writers.writer_for(output_format, output, is_partitioned)
@@ -140,6 +140,7 @@ def job_of(
     )
     job.earlier_rejects = earlier_rejects(last)
     persisted = [node for node in in_order(last) if isinstance(node, Source)]
+    job.sources = persisted
     job.earlier_depth = max(node.earlier_depth for node in persisted)
     job.earlier_loss = next(filter(None, (node.earlier_loss for node in persisted)), "")
     job.earlier_key_inputs = _earlier_key_inputs(last)

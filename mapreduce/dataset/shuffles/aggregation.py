@@ -16,7 +16,7 @@ import operator
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from datetime import date, datetime, timedelta
 from decimal import Decimal
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import mapreduce.values.aggregates as aggregates
 from mapreduce.api import Context, Pair
@@ -52,12 +52,14 @@ from mapreduce.dataset.base.operations import (
 )
 from mapreduce.dataset.shuffles import spread
 from mapreduce.dataset.verbs.batches import lists
-from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 from mapreduce.errors import JobError
 from mapreduce.values.canonical import CANONICAL, canonical
 from mapreduce.values.frozen import frozen
 from mapreduce.values.partials import Partial, PartialTotal, exact_sums
 from mapreduce.values.snapshots import IMMUTABLE, snapshot
+
+if TYPE_CHECKING:
+    from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 
 BLOCK_ITEMS = 8192
 """The maximum number of values or partial results that are folded at a time."""
@@ -461,7 +463,7 @@ class FinalRows(Operation):
     def on_tables(self) -> OnTables:
         return OnTables.GAINS.only_if(all(fold in _IN_TABLES for _, fold in self.folds))
 
-    def of_table(self, keys: KeyRange) -> ItemTable:
+    def of_table(self, keys: "KeyRange") -> ItemTable:
         if any(fold == "count_distinct" for _, fold in self.folds) and not keys.fits_into_memory():
             raise NeedsRows("a group of count_distinct has more pairs than fit into memory_bytes")
         pairs, groups = keys.grouped()

@@ -1,9 +1,10 @@
 """Joins of (key, value) pairs: a reduce-side merge join, and a broadcast lookup join."""
 
 import itertools
+import math
 import pickle
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import IO, Any, Literal
 
@@ -27,9 +28,7 @@ from mapreduce.dataset.base.operations import (
     not_a_pair,
 )
 from mapreduce.dataset.shuffles.left_keys import RESTORABLE, SideTag, left_key
-from mapreduce.dataset.shuffles.table_joins import RangeJoin
 from mapreduce.dataset.verbs.keying import ExpectPairs
-from mapreduce.engine.shuffle.tables.key_ranges import portion_bytes
 from mapreduce.errors import is_pair
 from mapreduce.values.canonical import CANONICAL, ORDERED, canonical, has_nan
 from mapreduce.values.frozen import frozen
@@ -158,6 +157,8 @@ class MergeJoin(InJoin):
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         if not isinstance(items, TableStream):
             return self.apply(items, context)
+        from mapreduce.dataset.shuffles.table_joins import RangeJoin  # only tasks need the shuffle
+
         join = RangeJoin(self.how, BLOCK_VALUES, context)
         return items.flat_map(join, lambda rows: self.apply(rows, context))
 
@@ -201,6 +202,8 @@ class UsesSmallSide(Operation):
     """An operation that reads a broadcast. `index` selects it among its step's broadcasts."""
 
     index: int = field(default=0, kw_only=True)
+    load: Callable[[Context, float], Any] | None = field(default=None, kw_only=True)
+    """Loads the broadcast within a budget of bytes, if no step writes it (`persisted_sides`)."""
 
 
 @frozen
@@ -229,6 +232,8 @@ class LookupJoin(UsesSmallSide, InJoin):
         return KnownTypes(types, column_types)
 
     def _small_side(self, context: Context) -> Any:
+        if self.load:
+            return self.load(context, BROADCAST_BYTES if self.may_spill else math.inf)
         if self.may_spill and context._engine.find_broadcast is not None:
             return context._engine.find_broadcast(self.index, BROADCAST_BYTES)
         return context.broadcast(self.index)
@@ -256,6 +261,8 @@ class LookupJoin(UsesSmallSide, InJoin):
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         if not isinstance(items, TableStream):
             return self.apply(items, context)
+        from mapreduce.engine.shuffle.tables.key_ranges import portion_bytes
+
         small = self._small_side(context)
         pairs: ItemTable | None = getattr(small, "pairs", None)
         budget_bytes = portion_bytes(context._engine.memory_bytes)

@@ -9,7 +9,7 @@ import contextlib
 import itertools
 from collections.abc import Iterator, Sequence
 from dataclasses import field
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from mapreduce.api import Context, Pair
 from mapreduce.data import batching, columnar, sql
@@ -18,10 +18,12 @@ from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.contract import shown
 from mapreduce.dataset.base.operations import Items, KeepsRows, OnTables, TypesAround
 from mapreduce.dataset.verbs.sql_verbs import Evaluator, UsesSql
-from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 from mapreduce.errors import JobError
 from mapreduce.values.canonical import canonical
 from mapreduce.values.frozen import frozen
+
+if TYPE_CHECKING:
+    from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 
 BATCH_ROWS = 1 << 17
 """The maximum number of rows in a batch of several groups."""
@@ -47,7 +49,7 @@ class InGroups(KeepsRows):
         return pairs.recut(_cut, BATCH_ROWS, batching.BATCH_BYTES)
 
 
-def _sorted_groups(keys: KeyRange) -> Iterator[ItemTable]:
+def _sorted_groups(keys: "KeyRange") -> Iterator[ItemTable]:
     pairs, groups = keys.grouped()
     order, stops = groups.order(), groups.sizes.cumsum()
     starts = stops - groups.sizes

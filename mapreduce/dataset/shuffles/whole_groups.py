@@ -8,7 +8,7 @@ import contextlib
 import itertools
 import sys
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from mapreduce.api import Context
 from mapreduce.columns.known_types import KnownTypes
@@ -22,10 +22,12 @@ from mapreduce.dataset.base.operations import Aliasing, Call, Items, OnTables, T
 from mapreduce.dataset.shuffles import group_results
 from mapreduce.dataset.verbs.batches import ReturnsTables
 from mapreduce.dataset.verbs.functions import watched
-from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 from mapreduce.errors import JobError
 from mapreduce.values.canonical import comparable
 from mapreduce.values.frozen import frozen
+
+if TYPE_CHECKING:
+    from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 
 MAX_FRAMES = 256
 """The maximum number of returned DataFrames that are converted to Arrow together."""
@@ -86,7 +88,7 @@ class MapWholeGroups(Call, ReturnsTables):
             fail(self.function, error, key, context, "key")
         return _Neighbours(rows, [key], [len(rows)])
 
-    def _of_range(self, keys: KeyRange, types: KnownTypes) -> Iterator[_Neighbours]:
+    def _of_range(self, keys: "KeyRange", types: KnownTypes) -> Iterator[_Neighbours]:
         pairs, groups = keys.grouped()
         rows = pairs.with_layout(pairs.values.row())
         codes = columnar.groups.Codes(groups.numbers, groups.count)

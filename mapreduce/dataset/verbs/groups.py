@@ -4,7 +4,7 @@ import functools
 import itertools
 import operator
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import mapreduce.values.aggregates as aggregates
 from mapreduce.api import Context, Pair, Reducer
@@ -30,11 +30,13 @@ from mapreduce.dataset.base.operations import (
     items_in,
 )
 from mapreduce.dataset.verbs.functions import ReturnsMany
-from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 from mapreduce.engine.usercode.stop_iteration import SAFE_TYPES
 from mapreduce.errors import JobError
 from mapreduce.values.frozen import frozen
 from mapreduce.values.partials import Partial
+
+if TYPE_CHECKING:
+    from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 
 
 @frozen
@@ -67,7 +69,7 @@ class Aggregate(Operation):
     def on_tables(self) -> OnTables:
         return OnTables.GAINS.only_if(self.key_fields)  # `count_by` with named fields
 
-    def of_table(self, keys: KeyRange) -> ItemTable:
+    def of_table(self, keys: "KeyRange") -> ItemTable:
         pairs, groups = keys.grouped()
         sums = columnar.folds.total(pairs.values.layout, groups)
         return ItemTable.of((groups.keys.layout, sums), groups.count)
@@ -136,7 +138,7 @@ class AllValues(KeepsRows):
         if not isinstance(items, TableStream):
             return self.apply(items, context)
 
-        def values(keys: KeyRange) -> Iterator[ItemTable]:
+        def values(keys: "KeyRange") -> Iterator[ItemTable]:
             return (pairs.values for pairs in keys.in_order())
 
         return items.flat_map(values, lambda rows: self.apply(rows, context))
@@ -158,7 +160,7 @@ class FirstValues(KeepsRows):
     def apply(self, items: Items, context: Context) -> Items:
         return (next(values) for _, values in items)
 
-    def of_table(self, keys: KeyRange) -> ItemTable:
+    def of_table(self, keys: "KeyRange") -> ItemTable:
         return keys.first_pairs().values
 
 
@@ -168,7 +170,7 @@ class FirstPairs(Operation):
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         return ((key, next(values)) for key, values in items)
 
-    def of_table(self, keys: KeyRange) -> ItemTable:
+    def of_table(self, keys: "KeyRange") -> ItemTable:
         return keys.first_pairs()
 
 

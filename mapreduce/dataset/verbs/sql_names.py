@@ -7,6 +7,7 @@ import contextlib
 import re
 import zlib
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence, Set
+from typing import TYPE_CHECKING
 
 from mapreduce.api import Context
 from mapreduce.columns.exact_columns import NO_TYPE, OTHERS, Columns
@@ -14,12 +15,14 @@ from mapreduce.columns.sightings import Sighting
 from mapreduce.data import sql
 from mapreduce.data.columnar.tables import Column
 from mapreduce.data.formats.tabular import Row
-from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.paths import ITEM, NameIndex, Path, Search, dotted, lower
 from mapreduce.errors import JobError
 
+if TYPE_CHECKING:
+    from mapreduce.data.sql.expression import Expression
 
-def named_paths(expressions: Iterable[Expression]) -> dict[Path, Expression]:
+
+def named_paths(expressions: "Iterable[Expression]") -> "dict[Path, Expression]":
     """Map each field to an expression that names it. `who.name` also names the field `who`."""
     return {
         path[:length]: expression
@@ -42,7 +45,7 @@ class NameCheck:
     def __init__(
         self,
         subject: str,
-        expressions: Iterable[Expression],
+        expressions: "Iterable[Expression]",
         found_earlier: Set[Path],
         context: Context,
         *,
@@ -135,7 +138,7 @@ class NameCheck:
 
 
 def complaint_about(
-    expressions: Iterable[Expression], created: Collection[str], schemas: Sequence[Columns]
+    expressions: "Iterable[Expression]", created: Collection[str], schemas: Sequence[Columns]
 ) -> str:
     """Return the message about a top-level field that all the schemas rule out, or ""."""
     if not schemas or any(OTHERS in schema for schema in schemas):
@@ -146,7 +149,9 @@ def complaint_about(
     return next((_complaint(path, named_by[path], search, created) for path in search.missing), "")
 
 
-def _complaint(path: Path, expression: Expression, search: Search, created: Collection[str]) -> str:
+def _complaint(
+    path: Path, expression: "Expression", search: Search, created: Collection[str]
+) -> str:
     name = dotted(path)
     if path[0] in created:
         return (

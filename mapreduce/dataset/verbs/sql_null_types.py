@@ -9,6 +9,7 @@ had contradict it in the same way.
 import functools
 from collections.abc import Callable, Iterable, Sequence
 from decimal import Decimal
+from typing import TYPE_CHECKING
 
 from mapreduce.api import Context
 from mapreduce.columns import placeholders
@@ -17,14 +18,16 @@ from mapreduce.columns.kind_conflicts import Seen
 from mapreduce.columns.known_types import ColumnTypes
 from mapreduce.columns.sightings import Sighting
 from mapreduce.data import sql
-from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.paths import NameIndex, lower
+
+if TYPE_CHECKING:
+    from mapreduce.data.sql.expression import Expression
 
 
 class NullTypeReport:
     """The placeholder types with which one task has evaluated some expressions."""
 
-    def __init__(self, subject: str, expressions: Sequence[Expression], context: Context) -> None:
+    def __init__(self, subject: str, expressions: "Sequence[Expression]", context: Context) -> None:
         self._subject = subject
         self._expressions = expressions
         self._context = context

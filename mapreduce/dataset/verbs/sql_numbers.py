@@ -8,17 +8,20 @@ except in functions such as `hash`.
 
 import re
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from mapreduce.api import Context
 from mapreduce.columns.kind_conflicts import Seen
 from mapreduce.columns.known_types import ColumnTypes
 from mapreduce.columns.sightings import Sighting
-from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.paths import NameIndex, lower
+
+if TYPE_CHECKING:
+    from mapreduce.data.sql.expression import Expression
 
 
 def report(
-    subject: str, expressions: Iterable[Expression], known: ColumnTypes, context: Context
+    subject: str, expressions: "Iterable[Expression]", known: ColumnTypes, context: Context
 ) -> None:
     """Report the types of the fields whose numeric type can change an expression's result."""
     index = NameIndex(known.columns)

@@ -4,7 +4,7 @@ import functools
 import itertools
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
 from dataclasses import field, replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from mapreduce.api import Context
 from mapreduce.columns.exact_columns import OTHERS, UNREAD, Columns
@@ -15,7 +15,6 @@ from mapreduce.data.columnar.tables import Column, ItemTable, NeedsRows
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import Row, as_row
 from mapreduce.data.formats.wanted import ALL, Wanted
-from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.paths import Path, lower
 from mapreduce.dataset.base.operations import Items, KeepsRows, OnTables, TypesAround, label_of
 from mapreduce.dataset.verbs import batches, conditions, sql_numbers
@@ -24,6 +23,9 @@ from mapreduce.dataset.verbs.sql_null_types import NullTypeReport
 from mapreduce.engine.plan import plan_version
 from mapreduce.errors import JobError
 from mapreduce.values.frozen import frozen
+
+if TYPE_CHECKING:
+    from mapreduce.data.sql.expression import Expression
 
 Values = Mapping[str, Any]
 
@@ -35,7 +37,7 @@ BATCH_ROWS = 8192
 class UsesSql(batches.MakesTimes):
     """Evaluates expressions for each row. Subclasses say what becomes of the results."""
 
-    expressions: tuple[Expression, ...]
+    expressions: "tuple[Expression, ...]"
     occurrence: int = field(default=0, kw_only=True)
     """A serial number, set by the compiler, among operations with the same SQL.
 
@@ -54,6 +56,7 @@ class UsesSql(batches.MakesTimes):
     created: tuple[str, ...] = field(default=(), kw_only=True)
     """The lower-case names of the fields that the user's call adds without reading them."""
     holds = True
+    uses_sql = True
 
     @property
     def on_tables(self) -> OnTables:
@@ -280,11 +283,11 @@ def adding(columns: Mapping[str, str], values: Values | None) -> WithColumns:
     return WithColumns(tuple(parsed.values()), tuple(parsed), created=created_by(parsed))
 
 
-def created_by(columns: Mapping[str, Expression]) -> tuple[str, ...]:
+def created_by(columns: "Mapping[str, Expression]") -> tuple[str, ...]:
     return tuple(lower(name) for name in columns if lower(name) not in columns[name].fields)
 
 
-def _parse(text: str, values: Values | None) -> Expression:
+def _parse(text: str, values: Values | None) -> "Expression":
     if not isinstance(values, Mapping | None):
         raise JobError(
             f'`values` must be a dict, as in {{"town": "Oslo"}} for $town, not {shown(values)}'

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 import msgspec
 
-from dynamo import files, users
+from dynamo import users
 from dynamo.errors import UNDECODABLE, CorruptData, FileMissing, RequestError
 from dynamo.store import Store
 from mapreduce.data.locations import SUCCESS, links
@@ -76,6 +76,8 @@ def own_run(store: Store, folder: str, person: str) -> str:
     Only the run's digests can confirm the claim. `folder` is a path in `store`, or its URL.
     """
     folder = _in_store(folder)
+    from dynamo import files  # only a cluster needs it
+
     try:
         success = b"".join(files.read(store, f"{folder}/{SUCCESS}"))
         stored = store.get(store_keys.status(msgspec.json.decode(success, type=_Summary).job))

@@ -58,7 +58,6 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from dynamo.errors import RequestError
-from dynamo.files import chunks_prefix
 from mapreduce.engine.scheduling.events import AttemptId
 from mapreduce.engine.shuffle.pieces import Piece
 
@@ -296,6 +295,8 @@ def written_by_tasks(run: str) -> tuple[str, ...]:
     >>> written_by_tasks("wc-1a2b")
     ('piece:{wc-1a2b.', 'job:wc-1a2b:borders:', 'file:{wc-1a2b/')
     """
+    from dynamo.files import chunks_prefix  # only a cluster needs it
+
     return pieces(run), split_points(run), chunks_prefix(run)
 
 

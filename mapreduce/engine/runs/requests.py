@@ -20,7 +20,7 @@ from mapreduce.engine.scheduling.events import AttemptId
 # Starting a subjob -------------------------------------------------------------------------------
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class SaveWhole(Request[None]):
     """Atomically store the subjobs whose results all come from hooks, even if there are none.
 
@@ -30,21 +30,21 @@ class SaveWhole(Request[None]):
     subjobs: Mapping[str, WholeSubjob[Any]]
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class PlanSplits(Request[TaskLayout]):
     """Find the files of the subjob's step, cut them into splits, and locate its tasks' data."""
 
     subjob: Subjob
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class SaveLayout(Request[None]):
     """Store the subjob's layout. From then on a new leader continues the subjob."""
 
     subjob: Subjob
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class SaveUnsupplied(Request[None]):
     """Store that the hooks have supplied none of the subjob's tasks, so that all have to run."""
 
@@ -54,7 +54,7 @@ class SaveUnsupplied(Request[None]):
 # The journal and the decisions -------------------------------------------------------------------
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class FlushJournal(Request[None]):
     """Wait until all earlier journal entries are in the store."""
 
@@ -62,7 +62,7 @@ class FlushJournal(Request[None]):
     """Whether to stop waiting when the run has ended."""
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class LastEntries(Request[Sequence[Entry]]):
     """Return the subjob's journal entries that are not in the store yet.
 
@@ -91,7 +91,7 @@ Decision = Commit | End
 """How a subjob ends. The decision about a run's last subjob also decides the whole run."""
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class Decide(Request[Decision]):
     """Propose how a subjob ends, and return the first proposal of any leader, which is final."""
 
@@ -99,7 +99,7 @@ class Decide(Request[Decision]):
     proposal: Decision
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class DecideRetraction(Request[None]):
     """Record the final decision that the commit of the job's output is abandoned."""
 
@@ -120,7 +120,7 @@ class Conclusion(NamedTuple):
     """The run's end as a Unix timestamp. The master adds it, because a lifecycle has no clock."""
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class Conclude(Request[None]):
     """Record the final decision that the commit is over, so that no later leader repeats it."""
 
@@ -137,28 +137,28 @@ class AwaitTurn(Request[None]):
     """
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class WouldReplace(Request[bool]):
     """Return whether committing `parts` would replace or delete existing files or keys."""
 
     parts: Sequence[Part]
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class FindDropped(Request[list[Note]]):
     """Return a warning if replacing the output by `parts` would delete partition folders."""
 
     parts: Sequence[Part]
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class CheckNames(Request[None]):
     """Raise `JobError` if the names that the user has given to parts collide."""
 
     names: Sequence[str]
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class UnifySchemas(Request[bytes]):
     """Rewrite the parts whose schema differs from the common schema.
 
@@ -168,14 +168,14 @@ class UnifySchemas(Request[bytes]):
     parts: Sequence[Part]
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class ReadRewritten(Request[dict[str, Part]]):
     """Return the parts that `UnifySchemas` rewrote, by name."""
 
     rewritten: bytes
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class Publish(Request[None]):
     """Make the parts visible in the folder of the subjob's step. This can be repeated."""
 
@@ -197,7 +197,7 @@ class StopKeys(Request[str]):
     """Abandon a `keys:PREFIX` output. Return a message that says how many keys were written."""
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class Retract(Request[None]):
     """Remove the files that a failed commit has made visible.
 
@@ -207,7 +207,7 @@ class Retract(Request[None]):
     reason: str
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class SaveResult(Request[None]):
     """Store the result of a subjob that is not the last, and the times of its tasks."""
 
@@ -252,14 +252,14 @@ class SaveTakeover(Request[None]):
 # Cleaning up -------------------------------------------------------------------------------------
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class Delete(Request[None]):
     """Delete the pieces of these attempts, and their parts unless `Run.keep_parts` is set."""
 
     results: Sequence[tuple[AttemptId, TaskResult]]
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class DeletePieces(Request[None]):
     """Delete the pieces of a successful subjob, unless the reuse cache refers to them.
 
@@ -270,7 +270,7 @@ class DeletePieces(Request[None]):
     results: Sequence[TaskResult] | None
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class DeleteFiles(Request[None]):
     """Delete the files that a step has written for later ones."""
 
@@ -281,7 +281,7 @@ class SaveHistory(Request[None]):
     """Add the run and its remaining tasks to the job's history."""
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class Sweep(Request[None]):
     """Delete the temporary data of the run, which has ended."""
 
@@ -300,6 +300,6 @@ class SweepAgain(Request[None]):
     """Search for what attempts have written without reporting it, and delete that."""
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class Wait(Request[None]):
     seconds: float

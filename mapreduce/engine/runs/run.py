@@ -256,7 +256,7 @@ class Run:
             output=self.folder(step),
             output_format=self.plan.output_format(step),
             input_summary=summary_of_splits(splits),
-            attached_bytes=0 if self.files == "local" else attached_bytes,
+            attached_bytes=attached_bytes,
             uncompressed_bytes=UNCOMPRESSED_BYTES // max(1, len(splits)),
             first_slice=next(iter(splits[0].slices), None) if splits else None,
             partitions=subjob.layout.partitions,

@@ -55,7 +55,7 @@ from mapreduce.engine.tasks.attempt_context import (
 )
 from mapreduce.engine.tasks.attempt_output import AttemptOutput
 from mapreduce.engine.usercode import calling, current, error_context, functions
-from mapreduce.engine.usercode.executables.running import ExecutableTask
+from mapreduce.engine.usercode.executables.streaming import is_executable_task
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.engine.usercode.task_context import RunningContext
 from mapreduce.engine.usercode.unjoined_threads import wait_for_threads
@@ -315,7 +315,7 @@ def reduce_partition(task: AttemptContext) -> Iterator[Pair]:
     if is_partition_reducer(reducer):
         check_partition_reducer(task.step, task.selection.may_leave_out)
         gather = group_by_map
-    if isinstance(reducer, ExecutableTask):
+    if is_executable_task(reducer):
         return reducer.run_reducer(shuffle_io.fetch_groups(task, gather), task.counters)
     if aggregate := shuffle_io.named_reducer(task):
         gather = functools.partial(reduce_or_group, aggregate)

@@ -22,6 +22,7 @@ from typing import IO, Any, NamedTuple
 from dynamo.errors import FileMissing
 from mapreduce.api import Pair
 from mapreduce.columns.known_types import NO_TYPES, ColumnTypes, KnownTypes
+from mapreduce.columns.sightings import Sighting
 from mapreduce.data import columnar, outputs
 from mapreduce.data.batching import size_of
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
@@ -29,6 +30,7 @@ from mapreduce.data.digests import Verifier
 from mapreduce.data.formats import Batch
 from mapreduce.data.formats.pickled import WritePickle
 from mapreduce.data.locations import anchored
+from mapreduce.data.outputs.parts import PickledOutput
 from mapreduce.engine.plan import provenance, store_keys
 from mapreduce.engine.plan.specs import SubjobSpec
 from mapreduce.engine.tasks.attempt_context import AttemptEnvironment
@@ -43,6 +45,9 @@ CONVERTED_PAIRS = 20_000
 
 class Table(dict[Any, tuple[Any, ...]]):
     """A step's broadcast output, as a dict from each key to a tuple of its values."""
+
+    key_kinds: Sighting | None = None
+    """What a join has reported while it loaded the table, for later tasks to report too."""
 
     def __init__(self) -> None:
         self.column_types = KnownTypes()
@@ -72,6 +77,8 @@ class _OnDisk(NamedTuple):
 
 class SpilledTable:
     """A broadcast table that keeps some of its values in a temporary file."""
+
+    key_kinds: Sighting | None = None
 
     def __init__(self, table: Table, file: IO[bytes]) -> None:
         self.column_types = table.column_types
@@ -136,27 +143,39 @@ class _Spill:
 
 
 def table(
-    subjob: SubjobSpec, environment: AttemptEnvironment, index: int, budget_bytes: float = math.inf
+    subjob: SubjobSpec,
+    environment: AttemptEnvironment,
+    index: Any,
+    budget_bytes: float = math.inf,
+    output: PickledOutput | None = None,
+    prepare: Callable[[Batch], Batch] = lambda batch: batch,
 ) -> Any:
     """Return the output of the step at `index` in `broadcast`, for `Context.broadcast`.
 
     The process caches the tables of the most recent step. The result is a `SpilledTable` if
     values beyond `budget_bytes` were moved to disk, a `ColumnTable` for the columnar output
     of a `Dataset`, and otherwise a `Table`.
+
+    With `output`, that is loaded instead, through `prepare`, and `index` is its key in the cache.
     """
     steps = subjob.step_spec.broadcast
-    if not 0 <= index < len(steps):
+    if not (output or 0 <= index < len(steps)):
         raise JobError(
             f"the step has {len(steps)} steps in `broadcast`, so none has the index {index}: write "
             "Step(broadcast=[earlier_step])"
         )
     kept = environment.side_files.tables
-    if steps[index] not in kept:
-        for other in kept.keys() - set(steps):
-            del kept[other]
+    key = (subjob.step, index) if output else steps[index]
+    if key not in kept:
+        for other in list(kept):
+            if other not in steps and not (type(other) is tuple and other[0] == subjob.step):
+                del kept[other]
         spill = _Spill(budget_bytes, environment.scratch)
-        kept[steps[index]] = _load(_batches(subjob, environment, index, spill), spill)
-    return kept[steps[index]]
+        batches = _batches(
+            output or _output_of_step(subjob, environment, index), environment, spill
+        )
+        kept[key] = _load(map(prepare, batches), spill)
+    return kept[key]
 
 
 def _load(batches: Iterator[Batch], spill: _Spill) -> Table | SpilledTable | ColumnTable:
@@ -194,13 +213,9 @@ def _by_key(frames: Iterable[tuple[Iterable[Pair], ColumnTypes]]) -> Table:
     return values
 
 
-def _batches(
-    subjob: SubjobSpec, environment: AttemptEnvironment, index: int, spill: _Spill
-) -> Iterator[Batch]:
-    """Yield the output of a broadcast step in batches.
-
-    Files that other users could modify are verified, because a pickle can run arbitrary code.
-    """
+def _output_of_step(
+    subjob: SubjobSpec, environment: AttemptEnvironment, index: int
+) -> PickledOutput:
     folder, digests = subjob.broadcast[index]
     if environment.files == "store":
         prefix = store_keys.step_digests(subjob.run, subjob.step_spec.broadcast[index])
@@ -209,6 +224,14 @@ def _batches(
             raise JobError(f"{folder} is gone: intermediate data is kept only for failed runs")
     else:
         folder = anchored(folder, environment.folder)
+    return PickledOutput(folder, tuple(digests.items()))
+
+
+def _batches(
+    pickled: PickledOutput, environment: AttemptEnvironment, spill: _Spill
+) -> Iterator[Batch]:
+    """Yield an output in batches. Files with digests are verified, as a pickle can run any code."""
+    folder, digests = pickled.folder, dict(pickled.digests)
     output = outputs.open_output(environment.files, folder, environment.store)
     names = sorted(digests or filter(outputs.is_main, output.names()), key=posixpath.basename)
     if not names:  # even a step without results writes a file

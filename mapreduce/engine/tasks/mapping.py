@@ -25,7 +25,7 @@ from mapreduce.engine.tasks import partition_values, pickled_input
 from mapreduce.engine.tasks.attempt_context import AttemptContext
 from mapreduce.engine.tasks.progress import ProgressReader
 from mapreduce.engine.usercode import async_mappers, calling, functions
-from mapreduce.engine.usercode.executables.running import ExecutableTask
+from mapreduce.engine.usercode.executables.streaming import is_executable_task
 from mapreduce.errors import BadRecord
 
 
@@ -43,7 +43,7 @@ def map_split(task: AttemptContext) -> Iterator[Pair]:
     records = _read_selected(task, wanted, as_tables=as_tables)
     if own is not None and own.csv_refusal:
         records = _without_csv(task, records, own.csv_refusal)
-    takes_objects = own is None and not as_tables and not isinstance(mapper, ExecutableTask)
+    takes_objects = own is None and not as_tables and not is_executable_task(mapper)
     version = plan_version.of(task.subjob.spec.code.pipeline)
     if takes_objects and version >= 6 and _may_compare_records(task):
         records = map(_without_time_strings, records)
@@ -93,7 +93,7 @@ def call_mapper(
     """Call an executable, async or plain mapper with records of a split. Returns its pairs."""
     if split.slices:
         task.context.input = split.slices[0].visible_path  # `setup` may use it before any read
-    if isinstance(mapper, ExecutableTask):
+    if is_executable_task(mapper):
         are_pairs = task.input_step is not None or split.is_scan
         slices = [replace(part, path=part.visible_path) for part in split.slices]
         return mapper.run_mapper(records, slices, are_pairs=are_pairs)

@@ -58,7 +58,10 @@ def encoder_factory(task: AttemptContext) -> Callable[[], formats.Encoder] | Non
         of_file = _first_file(task, form)
         change = functools.partial(_job_output_types, form, reducer, of_file)
         known = KnownTypes(task.context._engine.input_types, change=change)
-    return None if known is None else typed_output.encoder_factory(task.subjob.output_format, known)
+    if known is None:
+        return None
+    in_columns = task.context._engine.stores_columns
+    return typed_output.encoder_factory(task.subjob.output_format, known, in_columns=in_columns)
 
 
 def for_reducers(task: AttemptContext) -> KnownTypes | None:

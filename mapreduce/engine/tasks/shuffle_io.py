@@ -30,8 +30,7 @@ from mapreduce.engine.tasks import output_types, piece_fetcher
 from mapreduce.engine.tasks.attempt_context import AttemptContext
 from mapreduce.engine.tasks.piece_store import PieceSink, make_fetch, reporting_all_losses
 from mapreduce.engine.usercode import calling, error_context, task_context
-from mapreduce.engine.usercode.executables.running import ExecutableTask
-from mapreduce.engine.usercode.executables.streaming import Executable
+from mapreduce.engine.usercode.executables.streaming import Executable, is_executable_task
 from mapreduce.engine.usercode.held_values import CombinerWithCleanup
 
 
@@ -191,7 +190,7 @@ def _make_combiner(combiner: Any, context: Context) -> Combiner | None:
     if not isinstance(kind, type | Executable):
         return Fold(combiner)
     instance = calling.instantiate(combiner, context)
-    if isinstance(instance, ExecutableTask):
+    if is_executable_task(instance):
         instance.context = task_context.for_combiner(context)
         return CombineAll(instance.run_combiner)
     if not hasattr(instance, "reduce_all"):

@@ -28,7 +28,7 @@ from mapreduce.engine.shuffle.reservoir import Record, Reservoir
 from mapreduce.engine.tasks import mapping, shuffle_io
 from mapreduce.engine.tasks.attempt_context import AttemptContext
 from mapreduce.engine.usercode import calling
-from mapreduce.engine.usercode.executables.running import ExecutableTask
+from mapreduce.engine.usercode.executables.streaming import is_executable_task
 from mapreduce.errors import BadPair, JobError
 
 FILTERED = 16
@@ -155,7 +155,7 @@ class _Sample:
         """Map the sample. Returns False if it has too few keys, and a larger one may have more."""
         # An executable receives the whole sample at once. It may buffer its output, so its
         # keys can't be counted between rounds.
-        is_program = isinstance(self._mapper, ExecutableTask)
+        is_program = is_executable_task(self._mapper)
         first_round = FILTERED * self.wanted if is_program else max(1, self.wanted // FILTERED)
         self._map(self._records.rounds(first_round))
         return self._has_enough_keys(1)

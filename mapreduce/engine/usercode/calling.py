@@ -7,6 +7,7 @@ after the error (`error_context`).
 """
 
 import functools
+import inspect
 import itertools
 import operator
 from collections import Counter
@@ -29,7 +30,6 @@ from mapreduce.data.formats import Batch
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.data.once import Once
 from mapreduce.engine.shuffle.columns import Results
-from mapreduce.engine.shuffle.pairs.grouping import SortedGroups
 from mapreduce.engine.shuffle.pieces import Group
 from mapreduce.engine.usercode.error_context import during, shown, where_in_batch, where_in_group
 from mapreduce.engine.usercode.held_values import CombinerWithCleanup
@@ -59,6 +59,7 @@ class OwnFactory:
 
     only_for_warnings: tuple[str, ...] = ()
     """The names of the attributes that can't affect a task's output."""
+    __signature__ = inspect.Signature()  # Inspecting `__call__` would slow down every task.
 
     def for_pairs(self) -> Callable[[], Any]:
         """Return a factory for input that consists of key-value pairs and has no file format."""
@@ -72,6 +73,7 @@ class OwnMethod:
     variants that accept input in a cheaper form.
     """
 
+    __signature__ = inspect.signature(lambda items: items)
     of_values: Callable[[Iterator[Any]], Iterable[Pair]] | None = None
     """An optional variant of `map_all` that takes only the records' values."""
     of_pairs: Callable[[Iterator[Pair]], Iterable[Pair]] | None = None
@@ -233,6 +235,8 @@ def reduce_pairs(reducer: Any, groups: Iterable[Group], counters: Counter[str]) 
             counters["reduce_input_groups"] += count
         current.clear()
         _check_yielded(method, context)
+
+    from mapreduce.engine.shuffle.pairs.grouping import SortedGroups  # only tasks need it
 
     call = _wrap_method(method, context)
     each = each_group()

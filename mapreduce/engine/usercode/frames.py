@@ -26,9 +26,9 @@ CALLERS = _paths(
     "mapreduce/api/", "mapreduce/dataset/", "mapreduce/hadoop/", "mapreduce/engine/usercode/"
 )
 """The packages that call the user's functions, which may be library functions like `numpy.load`."""
-_PLUMBING_NAMES = "shipping executables settings file_use own_modules fingerprints kept lookups"
-PLUMBING = _paths(*(f"mapreduce/engine/usercode/{name}" for name in _PLUMBING_NAMES.split()))
-"""The parts of `CALLERS` that open files for the engine rather than for the user."""
+_PLUMBING_FOLDERS = "shipping executables settings file_use own_modules fingerprints kept"
+PLUMBING = _paths(*(f"mapreduce/engine/usercode/{name}/" for name in _PLUMBING_FOLDERS.split()))
+"""The subpackages of `CALLERS` that open files for the engine rather than for the user."""
 DATA_PATH = _paths(
     "mapreduce/data/", "mapreduce/engine/shuffle/", "mapreduce/engine/tasks/", "mapreduce/executor/"
 )

@@ -159,3 +159,10 @@ def attributes_of(value: Any) -> Mapping[str, Any]:
         return dict(object.__getattribute__(value, "__dict__"))
     except (AttributeError, TypeError):
         return {}
+
+
+def cache_in(value: Any) -> Any:
+    """Return the user's function with `functools.cache` that a variable holds, or None."""
+    cached = function_in(value)
+    is_cached = type(cached) is functools._lru_cache_wrapper and is_own(cached.__module__)
+    return cached if is_cached else None

@@ -36,8 +36,7 @@ from mapreduce.engine.usercode.fingerprints.prints import (
     StepPrints,
     seeds_of,
 )
-from mapreduce.features.reuse import effects
-from mapreduce.features.reuse.fingerprints import digest
+from mapreduce.features import reuse
 from mapreduce.features.reuse.messages import Query
 from mapreduce.features.reuse.requests import Resources
 from mapreduce.features.skipping.selection import LIMITS, limits_of
@@ -162,9 +161,11 @@ class Checker:
         return tuple(sorted(set(definitions) - self._definitions.keys()))
 
     def _load(self, code: CodePrint) -> str:
-        key = digest("paths", code.digest, sorted(self._using.run.spec.params.items()))
+        key = reuse.fingerprints.digest(
+            "paths", code.digest, sorted(self._using.run.spec.params.items())
+        )
         if key not in self._records:
-            self._records[key] = effects.read_record(self._using, key, Paths) or Paths()
+            self._records[key] = reuse.effects.read_record(self._using, key, Paths) or Paths()
         return key
 
     @property
@@ -261,14 +262,14 @@ class Checker:
                 tuple(sorted({*used.definitions, *old.definitions})),
             )
             if code.ingredients and new != old:
-                effects.write_record(self._using, key, new, ttl_s)
+                reuse.effects.write_record(self._using, key, new, ttl_s)
                 self._records[key] = new
 
     def renew(self) -> None:
         """Rewrite the `Paths` records, so that they last as long as the entries that need them."""
         for key, record in self._records.items():
             if record != Paths():
-                effects.write_record(self._using, key, record, None)
+                reuse.effects.write_record(self._using, key, record, None)
 
     def changes(self, reads: Reads) -> Iterator[str]:
         """Yield each reason, other than `code_changes`, why a result cannot be reused."""

@@ -21,7 +21,7 @@ class FingerprintCode(Request[tuple[StepPrints, ...]]):
     """
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class Look(Request[Reads]):
     """A request to answer `query` with a `LookTask`, where the job's tasks run."""
 
@@ -38,7 +38,7 @@ class Resources(NamedTuple):
     """When a run on this machine began. Local files that were changed later are not trusted."""
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class UseCache(Request[T], Generic[T]):
     """A request to call `effect`, which may block but must not modify the run, for its result."""
 

@@ -7,6 +7,7 @@ them if it fails after substantial work. A cache error never fails a run.
 import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -19,12 +20,15 @@ from mapreduce.engine.runs.subjob import Subjob, TaskLayout, WholeSubjob
 from mapreduce.engine.scheduling.events import AttemptId, AttemptWon, JobState, OutputLost, TaskId
 from mapreduce.engine.usercode.fingerprints.prints import CURRENT, Reads
 from mapreduce.errors import JobError
+from mapreduce.features import reuse
 from mapreduce.features.outcomes import FullResult
-from mapreduce.features.reuse import effects, report
+from mapreduce.features.reuse import report
 from mapreduce.features.reuse.contract import KEPT_S, Finished
-from mapreduce.features.reuse.lookup import Found, LastRun, Lookup, Record, label, prepared
 from mapreduce.features.reuse.reads import Paths, Total
 from mapreduce.features.reuse.requests import Resources, UseCache
+
+if TYPE_CHECKING:
+    from mapreduce.features.reuse.lookup import Found, Lookup
 
 WORTH_KEEPING_S = 60.0
 """A failed run without reuse is cached only if its finished tasks took longer than this in all."""
@@ -42,7 +46,7 @@ class _Work:
     layout: TaskLayout
     spare_number: int
     """The attempt number for restored results. No real attempt uses it."""
-    found: Found | None = None
+    found: "Found | None" = None
     winners: dict[TaskId, AttemptWon] = field(default_factory=dict)
     unsaved: dict[TaskId, AttemptWon] = field(default_factory=dict)
     is_published: bool = False
@@ -83,7 +87,7 @@ class Reuser(Hooks):
             return
         self._is_busy = True
         try:
-            self._lookup = yield from prepared(will_restore=self._run.spec.reuses)
+            self._lookup = yield from reuse.lookup.prepared(will_restore=self._run.spec.reuses)
         except Exception as error:
             self._warn("nothing is reused or saved, as the job can't be checked for changes", error)
         self._is_busy = False
@@ -219,7 +223,7 @@ class Reuser(Hooks):
             return ""  # The cache ends with this `mapreduce cluster` command, so give no advice.
         return report.kept(self._saved_s, self._run.spec.reuses) if self._saved_s else ""
 
-    def _save(self, lookup: Lookup, subjob: Subjob, work: _Work) -> Procedure:
+    def _save(self, lookup: "Lookup", subjob: Subjob, work: _Work) -> Procedure:
         if work.found is None:
             done = {task: won.result for task, won in work.winners.items()}
             work.found = yield from UseCache(lambda _: lookup.own(subjob, work.layout, done))
@@ -257,9 +261,11 @@ class Reuser(Hooks):
             if entry.attempt.task in found.checked:
                 yield from self._check(subjob, entry, work.spare_number)
         if finished and not self._difference:
-            count = yield from UseCache(lambda using: effects.save(using, finished, self._ttl_s))
+            count = yield from UseCache(
+                lambda using: reuse.effects.save(using, finished, self._ttl_s)
+            )
             remote = sum(
-                effects.are_remote(self._run, entry.attempt, entry.result.parts)
+                reuse.effects.are_remote(self._run, entry.attempt, entry.result.parts)
                 for entry in finished
             )
             if remote:
@@ -277,7 +283,7 @@ class Reuser(Hooks):
 
     def _check(self, subjob: Subjob, fresh: Finished, spare_number: int) -> Procedure:
         spare = AttemptId(fresh.attempt.task, spare_number)
-        if (yield from UseCache(lambda using: effects.differs(using, fresh, spare))):
+        if (yield from UseCache(lambda using: reuse.effects.differs(using, fresh, spare))):
             self._difference = report.difference(fresh.attempt.task, subjob.step)
 
     def _record_whole(self, subjob: Subjob) -> Procedure:
@@ -310,7 +316,7 @@ class Reuser(Hooks):
             maps = len(work.layout.splits)
             layout = work.layout
             record = WholeSubjob(tuple(results[:maps]), tuple(results[maps:]), layout.partitions)
-            effects.write_record(using, key, Record(record, reads), ttl_s)
+            reuse.effects.write_record(using, key, reuse.lookup.Record(record, reads), ttl_s)
 
         with contextlib.suppress(Exception):  # Without the record, tasks are still reused singly.
             yield from UseCache(write)
@@ -324,7 +330,7 @@ class Reuser(Hooks):
         run = self._run
         lookup = self._lookup
         accepted = {
-            label(run, subjob): work.found.accepted
+            reuse.lookup.label(run, subjob): work.found.accepted
             for subjob, work in self._work.items()
             if work.found and work.found.accepted
         }
@@ -336,11 +342,13 @@ class Reuser(Hooks):
         if self._recorded == (set(accepted), paths, definitions, written):
             return
         self._recorded = set(accepted), paths, definitions, written
-        recipes = {label(run, subjob): recipe for subjob, recipe in lookup.recipes.items()}
-        record = LastRun(recipes, accepted, paths, definitions, written)
+        recipes = {
+            reuse.lookup.label(run, subjob): recipe for subjob, recipe in lookup.recipes.items()
+        }
+        record = reuse.lookup.LastRun(recipes, accepted, paths, definitions, written)
         with contextlib.suppress(Exception):
             yield from UseCache(
-                lambda using: effects.write_record(using, lookup.job_key, record, self._ttl_s)
+                lambda using: reuse.effects.write_record(using, lookup.job_key, record, self._ttl_s)
             )
 
     def _warn(self, what: str, reason: object) -> None:

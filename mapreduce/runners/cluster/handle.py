@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from dynamo import files
 from dynamo.errors import DynamoError
 from dynamo.system.interrupts import OneLineInterrupt
-from mapreduce.cluster import history, inline_output, records
+from mapreduce.cluster import history, inline_output, records, side_file_uploads
 from mapreduce.cluster.connection import Record
 from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.records import JobRecord
@@ -25,7 +25,6 @@ from mapreduce.data.outputs import snapshots
 from mapreduce.engine.runs import named_files
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.engine.scheduling.status import JobStatus
-from mapreduce.engine.usercode.shipping import sidefiles
 from mapreduce.errors import JobFailed
 from mapreduce.features.report.record import as_status, as_summary, has_written, of_reply
 from mapreduce.runners.cluster import logs, notebook, output_changes, polling, transfers
@@ -348,7 +347,7 @@ class JobHandle:
         Examples:
             >>> handle.forget_files()
         """
-        sidefiles.remove(self._store, records.read_spec(self._store, self.name)[0])
+        side_file_uploads.remove(self._store, records.read_spec(self._store, self.name)[0])
 
     def __repr__(self) -> str:
         return f"<JobHandle {self.name}>"

@@ -15,7 +15,7 @@ import msgspec
 from dynamo import users
 from dynamo.errors import DynamoError, RequestError, Unreachable
 from dynamo.files.catalog import folders
-from mapreduce.cluster import records, uploaded_keys, url_passwords
+from mapreduce.cluster import records, side_file_uploads, uploaded_keys, url_passwords
 from mapreduce.cluster.connection import Record, Unanswered
 from mapreduce.cluster.master.calls import replacement
 from mapreduce.data.locations import paths_in_store
@@ -88,7 +88,7 @@ class Submission:
         try:
             return self._master.preview_job(sent, self._code)
         finally:
-            sidefiles.remove(self._store, sent)
+            side_file_uploads.remove(self._store, sent)
 
     def create(self, gives_up: outages.GivesUp = outages.never) -> None:
         """Create the job without starting it."""
@@ -132,7 +132,7 @@ class Submission:
         """Delete the side files and modules that were sent with the job, ignoring errors."""
         assert self.sent
         with contextlib.suppress(DynamoError):
-            sidefiles.remove(self._store, self.sent)
+            side_file_uploads.remove(self._store, self.sent)
 
     def _submit(self, sent: JobSpec, reuse_options: Sequence[str] = ()) -> Record:
         if self._replace:
@@ -167,7 +167,7 @@ class Submission:
         with tempfile.TemporaryDirectory() as folder:
             spec = item_index.with_indexes(modules.zipped(self.spec, Path(folder)), Path(folder))
             uploaded_keys.check(Path(side.path) for side in spec.files + spec.modules)
-            return sidefiles.uploaded(spec, self._store)
+            return side_file_uploads.uploaded(spec, self._store)
 
 
 @contextlib.contextmanager

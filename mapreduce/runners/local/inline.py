@@ -96,7 +96,7 @@ def run(
                 with _mask_errors(spec):
                     return loader.load()
 
-            recorder = Recorder(driver.spec, work)
+            recorder = Recorder(driver.spec, work, side_files.tables)
             recorded_load = functools.partial(recorder.load, load)
             is_running = program is not None
             with (

@@ -203,6 +203,7 @@ class SparkDriver(Driver):
         for_tasks = {store_keys.split_points(self._id, sampled_step): data for data in points}
         subjob_spec = msgspec.structs.replace(
             self.run.subjob_spec(subjob),
+            attached_bytes=0,  # Spark shuffles the stored blocks.
             run=self._id,
             spec=spec,
             code=self._code,

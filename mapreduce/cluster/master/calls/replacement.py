@@ -17,12 +17,11 @@ import msgspec
 
 from dynamo.errors import CorruptData, DynamoError
 from dynamo.store import Store
-from mapreduce.cluster import history, records
+from mapreduce.cluster import history, records, side_file_uploads
 from mapreduce.cluster.records import JobRecord
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.scheduling.events import JobState
-from mapreduce.engine.usercode.shipping import sidefiles
 from mapreduce.errors import JobError
 
 log = logging.getLogger("mapreduce.master")
@@ -86,7 +85,9 @@ def _forget(store: Store, old: JobRecord, record: JobRecord) -> None:
         old_spec, _ = records.read_description(store, old.name, old.revision)
         used = {side.path for side in spec.files + spec.modules}
         unused = [side for side in old_spec.files + old_spec.modules if side.path not in used]
-        sidefiles.remove(store, msgspec.structs.replace(old_spec, files=tuple(unused), modules=()))
+        side_file_uploads.remove(
+            store, msgspec.structs.replace(old_spec, files=tuple(unused), modules=())
+        )
     records.forget_latest_run(store, old.run)
     replaced = store_keys.replaced(record.name)  # deleted last, so a failed cleanup can be retried
     current = records.description(spec, b"", record.revision)

@@ -34,7 +34,7 @@ from mapreduce.columns import exact_columns
 from mapreduce.columns.known_types import NO_TYPES, ColumnTypes
 from mapreduce.data.dicts import dicts_of
 from mapreduce.data.formats import INPUT_FORMATS, hive
-from mapreduce.data.formats.contract import Batch, TableBatch, as_pair, shown
+from mapreduce.data.formats.contract import Batch, RaggedRow, TableBatch, as_pair, shown
 from mapreduce.data.formats.delimited import item_tables, whole_rows
 from mapreduce.data.formats.delimited.headers import (
     Header,
@@ -68,10 +68,6 @@ MAX_NAMES = 5_000_000
 _MAX_ADVISED_NAMES = 100
 _QUOTED = re.compile(rb'"[^"]*"')
 FOR_SPARK = 'with escapes=yes if it has \\" for a quote, as Spark writes it'
-
-
-class RaggedRow(bytes):
-    """A row whose number of fields differs from the header's, re-encoded as a CSV line."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -7,10 +7,9 @@ function receives, and a field that keeps its name is presumed to be a copy.
 import itertools
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from mapreduce.data.formats.wanted import ALL, ONLY_NAMES, Wanted
-from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.paths import lower
 from mapreduce.dataset.base.fields import Field, names_in
 from mapreduce.dataset.base.operations import Call, KeepsRows, MakesKeys, Operation
@@ -24,6 +23,9 @@ from mapreduce.dataset.verbs.awaited import Awaited
 from mapreduce.dataset.verbs.keying import CountBy, KeyBy
 from mapreduce.dataset.verbs.rows import DistinctKeys, Drop, Rename, Select
 from mapreduce.dataset.verbs.sql_verbs import WithColumns
+
+if TYPE_CHECKING:
+    from mapreduce.data.sql.expression import Expression
 
 
 class Origin(NamedTuple):
@@ -177,7 +179,7 @@ class Lineage:
             return self.column(key.name).converted
         return Column((), self.used_by(key))
 
-    def _of_expression(self, expression: Expression) -> Column:
+    def _of_expression(self, expression: "Expression") -> Column:
         copied = next(map(self.column, self.names_like([expression.copied])), Column()).copied
         used = (self.columns[name].origins for name in self.names_like(expression.fields))
         return Column(copied, _distinct(self.hidden, *used))

@@ -43,6 +43,8 @@ class Command(NamedTuple):
 class ExecutableTask:
     """The mapper, reducer or combiner of one task that runs an executable."""
 
+    runs_executable = True
+
     def __init__(self, command: Command) -> None:
         self.context = Context()
         self._command = command

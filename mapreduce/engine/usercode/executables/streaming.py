@@ -15,7 +15,7 @@ import shutil
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeGuard
 
 from dynamo.system import lookup
 from mapreduce.api import Step
@@ -24,7 +24,6 @@ from mapreduce.engine.plan.options import LineOptions, StepOptions, names
 from mapreduce.engine.plan.specs import SideFile, StepSpec
 from mapreduce.engine.shuffle.pieces import LineForm
 from mapreduce.engine.usercode.executables import definitions
-from mapreduce.engine.usercode.executables.fields import FirstFields
 from mapreduce.errors import JobError
 
 if TYPE_CHECKING:
@@ -139,6 +138,11 @@ class Executable:
         return local
 
 
+def is_executable_task(instance: object) -> TypeGuard["ExecutableTask"]:
+    """Return whether a mapper, reducer or combiner comes from an `Executable`."""
+    return hasattr(type(instance), "runs_executable")
+
+
 def _for_a_shell(command: str) -> str:
     """Return the first unquoted shell operator in a command, or "".
 
@@ -184,6 +188,8 @@ def step(lines: LineOptions, step_spec: StepSpec) -> Step:
     >>> comma.mapper.output_separator, comma.reducer.input_separator, comma.reducer.output_separator
     (',', ',', '\\t')
     """
+    from mapreduce.engine.usercode.executables.fields import FirstFields  # slow to import
+
     inner = lines.field_separator
     outer = lines.output_separator
     of_mapper = (inner, lines.key_fields) if step_spec.reducers else (outer, 1)

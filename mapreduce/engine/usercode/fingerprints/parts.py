@@ -95,6 +95,7 @@ _PARTS: Mapping[type, Callable[[Any], object]] = {
 }
 """Functions that return the parts of objects that can't be pickled, or are pickled by name."""
 _OF_LIBRARIES: Mapping[str, Callable[[Any], object]] = {
+    "mapreduce PickledOutput": lambda output: output.digests,  # Its folder is temporary.
     "mapreduce RateLimit": lambda limit: None,  # It changes no result.
     "numba ReduceMixin": lambda obj: {**obj._reduce_states(), "uuid": None},
     "pydantic Decorator": lambda obj: (obj.cls_var_name, obj.func, obj.shim, obj.info),

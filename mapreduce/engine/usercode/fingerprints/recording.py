@@ -8,7 +8,7 @@ import functools
 import os
 import re
 import sys
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sized
 from pathlib import Path
 from types import FrameType
 from typing import TypeVar
@@ -17,7 +17,7 @@ from dynamo.system import lookup
 from mapreduce.api import Context
 from mapreduce.data.inputs import naming
 from mapreduce.engine.plan import plan_version
-from mapreduce.engine.plan.specs import JobSpec, SubjobSpec, TaskSpec, slices_of
+from mapreduce.engine.plan.specs import JobSpec, TaskSpec, slices_of
 from mapreduce.engine.usercode import frames, program_arguments
 from mapreduce.engine.usercode.file_use import files, watching
 from mapreduce.engine.usercode.file_use.recorder import FileRecorder, Read
@@ -54,11 +54,12 @@ _SENT_MODULE = re.compile(r"/\.modules/[^/]+/(.+?)(/__init__)?\.py$")
 class Recorder:
     """Records what one run's code depends on in this process, and which of it each task shares.
 
-    Files in `scratch` belong to the engine.
+    Files in `scratch` belong to the engine. `broadcasts` is the cache of loaded broadcasts.
     """
 
-    def __init__(self, spec: JobSpec, scratch: Path) -> None:
+    def __init__(self, spec: JobSpec, scratch: Path, broadcasts: Sized) -> None:
         self._spec = spec
+        self._broadcasts = broadcasts
         self._scratch = str(scratch)
         self._libraries = loaded_libraries.LoadedLibraries()
         self._files: dict[str, Read] = {}
@@ -90,7 +91,7 @@ class Recorder:
 
     @contextlib.contextmanager
     def task(
-        self, subjob: SubjobSpec, task_spec: TaskSpec, scratch: Path, kept_loads: int = 0
+        self, task_spec: TaskSpec, scratch: Path, kept_loads: int = 0
     ) -> Iterator[Callable[[Context], Reads]]:
         """Record an attempt, whose own folder is `scratch`, during the block.
 
@@ -113,10 +114,10 @@ class Recorder:
             try:
                 yield functools.partial(self._reads, task_spec, opened, unpickled)
             finally:  # Even a failed attempt may leave data in memory.
-                self._share_with_later_tasks(subjob, opened, unpickled.copy())
+                self._share_with_later_tasks(opened, unpickled.copy())
 
     def _share_with_later_tasks(
-        self, subjob: SubjobSpec, opened: "_Opened", unpickled: Mapping[tuple[str, str], bool]
+        self, opened: "_Opened", unpickled: Mapping[tuple[str, str], bool]
     ) -> None:
         self._files_of_last_task = opened.existing()
         for path, read in self._files_of_last_task.items():
@@ -127,7 +128,7 @@ class Recorder:
                 self._files_of_tasks += 1
                 self._files[path] = read
         # What the engine unpickles, such as input, outlives the task only in these two ways.
-        is_kept = bool(unpickled) and (bool(subjob.broadcast) or current_scope().has_results)
+        is_kept = bool(unpickled) and (bool(self._broadcasts) or current_scope().has_results)
         self._definitions |= _own(name for name, by_user in unpickled.items() if by_user or is_kept)
         self._definitions |= opened.sent_modules
         self._error = self._error or opened.error

@@ -14,7 +14,7 @@ import sys
 from collections import deque
 from collections.abc import Callable, Iterator, Set
 from importlib.machinery import ModuleSpec
-from types import ModuleType
+from types import BuiltinFunctionType, ModuleType
 from typing import Any
 
 from mapreduce.api import TaskObject
@@ -105,7 +105,7 @@ def spans_task(code: Any) -> bool:
     if isinstance(code, type):
         has_cleanup = getattr(code, "cleanup", None) is not TaskObject.cleanup
         return has_cleanup or hasattr(code, "map_all") or hasattr(code, "reduce_all")
-    is_function = callable(code) and not isinstance(code, OwnFactory)
+    is_function = callable(code) and not isinstance(code, OwnFactory | BuiltinFunctionType)
     return is_function and not functions.required_parameters(code)  # It may return such an object.
 
 

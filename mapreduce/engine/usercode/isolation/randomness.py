@@ -15,8 +15,8 @@ The job of a running program adds a number from each of that program's generator
 
 import contextlib
 import itertools
+import operator
 import pickle
-import pkgutil
 import random
 import re
 import sys
@@ -271,7 +271,7 @@ def is_generator(value: Any) -> bool:
 
 def object_of(module: ModuleType) -> Any:
     """Return the generator object of which a random module's functions are methods."""
-    return pkgutil.resolve_name(name_of_object(module))
+    return operator.attrgetter(name_of_object(module).partition(":")[2])(module)
 
 
 def name_of_object(module: ModuleType) -> str:

@@ -43,9 +43,7 @@ def offered(spec: JobSpec, *, is_inline: bool) -> Iterator[tuple[JobSpec, Callab
     modules = {}
     used = spec.code.compared
     if used.modules and (used.locations or not is_inline):
-        from mapreduce.engine.usercode.own_modules import (
-            edits,  # many jobs have no modules of their own
-        )
+        from mapreduce.engine.usercode.own_modules import edits  # slow to import
 
         modules = edits.imported_sources(used.modules, spec.modules)
     with private_files.opened() as (file, path), contextlib.ExitStack() as ending:

@@ -4,7 +4,6 @@ They are written to the `value_file` like variables, and `result_setter` uses th
 """
 
 import contextlib
-import functools
 import gc
 from collections.abc import Iterator, Mapping
 from types import CodeType
@@ -14,8 +13,7 @@ from mapreduce.engine.usercode.fingerprints.values import Digests
 from mapreduce.engine.usercode.own_modules import trees
 from mapreduce.engine.usercode.own_modules.value_file import Value
 from mapreduce.engine.usercode.shipping import pickling
-from mapreduce.engine.usercode.shipping.ownership import is_own
-from mapreduce.engine.usercode.walk import function_in
+from mapreduce.engine.usercode.walk import cache_in
 
 MAX_RESULTS = 100
 """A cache with more results is taken for a table of computed answers, rather than of settings."""
@@ -30,13 +28,6 @@ class Call(NamedTuple):
     key: str
     arguments: bytes
     result: Any
-
-
-def cache_in(value: Any) -> Any:
-    """Return the user's function with `functools.cache` that a variable holds, or None."""
-    cached = function_in(value)
-    is_cached = type(cached) is functools._lru_cache_wrapper and is_own(cached.__module__)
-    return cached if is_cached else None
 
 
 def code_of(value: Any) -> CodeType | None:

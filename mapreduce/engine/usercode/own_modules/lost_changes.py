@@ -24,11 +24,8 @@ _unchanged: weakref.WeakKeyDictionary[Any, dict[str, trees.Tree]] = weakref.Weak
 """The results that have passed the check, by function and call, so that no action repeats it."""
 
 
-def check(code: Collection[Any], by_value: Collection[str]) -> None:
-    """Raise `JobError` if the program has changed a result of a function in a `by_value` module."""
-    caches = {c for c in filter(cached_results.cache_in, code) if c.__module__ in by_value}
-    if not caches:
-        return
+def check(code: Collection[Any], caches: Iterable[Any]) -> None:
+    """Raise `JobError` if the program has changed a result of the cached functions in `code`."""
     of_tasks = _task_functions(code)
     for cached in caches:
         name = getattr(cached, "__name__", "")

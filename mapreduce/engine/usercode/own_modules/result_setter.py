@@ -34,7 +34,7 @@ from mapreduce.engine.usercode.own_modules.setter import (
 from mapreduce.engine.usercode.own_modules.trees import Steps, Tree
 from mapreduce.engine.usercode.own_modules.value_file import Contents, Slot, Value, Variable
 from mapreduce.engine.usercode.shipping.ownership import is_own
-from mapreduce.engine.usercode.walk import attributes_of
+from mapreduce.engine.usercode.walk import attributes_of, cache_in
 from mapreduce.errors import JobError
 
 
@@ -52,7 +52,7 @@ class Caches:
         for prefix, name in self._contents.results:
             owner = namespace(prefix)
             value: Any = attributes_of(owner).get(name)
-            if (cached := cached_results.cache_in(value)) is None:
+            if (cached := cache_in(value)) is None:
                 continue
             if cached not in copies:
                 copies[cached] = _Replacement(self, (prefix, name), cached).cached
@@ -235,7 +235,7 @@ def _of_calls(path: str, variable: Variable, _number: int) -> dict[str, Tree]:
         Setter(content, contents, {}).set_all()
     Caches(content, contents).replace_all()
     prefix, name = variable
-    function = cached_results.cache_in(attributes_of(namespace(prefix))[name]).__wrapped__
+    function = cache_in(attributes_of(namespace(prefix))[name]).__wrapped__
     described = {}
     for key, result in contents.results[variable].items():
         with contextlib.suppress(Exception):  # the result is then missing from the answer

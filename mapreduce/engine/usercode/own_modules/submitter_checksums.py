@@ -1,5 +1,6 @@
 """Describes, in the submitting program, the variables of the modules that tasks import."""
 
+import itertools
 import sys
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import ExitStack
@@ -8,11 +9,11 @@ from typing import Any
 
 from mapreduce.engine.plan.specs import Compared
 from mapreduce.engine.usercode.isolation import open_files
-from mapreduce.engine.usercode.own_modules import env_flow, env_reads, lost_changes, private_files
-from mapreduce.engine.usercode.own_modules.checksums import checksum
+from mapreduce.engine.usercode.own_modules import env_reads, private_files
 from mapreduce.engine.usercode.own_modules.search import Search
 from mapreduce.engine.usercode.shipping.ownership import location_of
 from mapreduce.engine.usercode.shipping.stored_code import secrets_in
+from mapreduce.engine.usercode.walk import cache_in
 
 
 def compared(
@@ -31,7 +32,10 @@ def compared(
     pass `run_ends`: the values themselves are then written to a file, which that stack deletes.
     The classes that tasks may find with `__subclasses__` are added to `subclasses`.
     """
-    lost_changes.check(code, by_value)
+    if caches := {cached for cached in filter(cache_in, code) if cached.__module__ in by_value}:
+        from mapreduce.engine.usercode.own_modules import lost_changes  # few jobs need it
+
+        lost_changes.check(code, caches)
     search = Search(code, lambda module: module not in by_value)
     if run_ends is not None and search.modules():
         description = _with_values(search, run_ends, sent, env)
@@ -42,9 +46,17 @@ def compared(
 
 
 def _with_checksums(search: Search, sent: Collection[str], env: Mapping[str, str]) -> Compared:
+    values = search.values()
+    if (first := next(values, None)) is None:
+        return Compared(modules=search.modules())
+    from mapreduce.engine.usercode.own_modules import checksums, env_flow  # slow to import
+
     # Mask secrets, because any user can read a checksum and could use it to confirm a guess.
     secrets = secrets_in(env)
-    sums = {place: checksum(value, secrets, search.enter) for place, value in search.values()}
+    sums = {
+        place: checksums.checksum(value, secrets, search.enter)
+        for place, value in itertools.chain([first], values)
+    }
     modules = {place.partition(":")[0] for place in sums}
     caches = search.caches()
     assigned = search.assigned()
@@ -68,9 +80,7 @@ def _with_checksums(search: Search, sent: Collection[str], env: Mapping[str, str
 def _with_values(
     search: Search, run_ends: ExitStack, sent: Collection[str], env: Mapping[str, str]
 ) -> Compared:
-    from mapreduce.engine.usercode.own_modules import (
-        program_values,  # many jobs have no such modules
-    )
+    from mapreduce.engine.usercode.own_modules import program_values  # slow to import
 
     file, path = run_ends.enter_context(private_files.opened())
     changed_env = env_reads.changed(env)

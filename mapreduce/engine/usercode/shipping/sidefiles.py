@@ -1,4 +1,4 @@
-"""Sends files and modules with a job: checks and uploads them, and fetches them where tasks run.
+"""Sends files and modules with a job: checks them, and fetches them where tasks run.
 
 User code gets the path of a side file by its name: `self.context.file("stopwords.txt")`. Modules
 are zips (`mapreduce.engine.usercode.shipping.modules`). A process that runs tasks unpacks them to
@@ -15,25 +15,19 @@ import zipfile
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from types import ModuleType
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-import msgspec
-
-from dynamo import files
-from dynamo.errors import DynamoError, FileMissing
 from dynamo.store import Store
 from dynamo.system import atomic, lookup
-from mapreduce.data.held_files import open_safely
 from mapreduce.data.inputs import Files
-from mapreduce.data.locations import JOBS, with_home
+from mapreduce.data.locations import with_home
 from mapreduce.engine.plan.specs import JobSpec, SideFile
 from mapreduce.engine.usercode.shipping.ownership import location_of
-from mapreduce.engine.usercode.shipping.partial_copies import PartialCopy
 from mapreduce.engine.usercode.shipping.shadowing import shadowed_by
 from mapreduce.errors import InputMissing, JobError
 
-FOLDER = f"/{JOBS}"
-"""The folder of all side files in the store. Each job has its own folder in it."""
+if TYPE_CHECKING:
+    from mapreduce.engine.usercode.shipping.partial_copies import PartialCopy
 
 
 # Where the job is submitted ----------------------------------------------------------------------
@@ -74,46 +68,6 @@ def check_files(spec: JobSpec) -> None:
             raise JobError(f"the side file {side.path!r} is a folder; name the files in it")
 
 
-def uploaded(spec: JobSpec, store: Store) -> JobSpec:
-    """Upload a job's side files and modules, and return `spec` with their paths in the store.
-
-    Each call creates a new folder, as there may be a job of the same name. If the upload fails or
-    is interrupted, the uploaded files are deleted.
-    """
-    folder = f"{FOLDER}/{spec.name}-{os.urandom(4).hex()}"
-    try:
-        return msgspec.structs.replace(
-            spec,
-            files=tuple(_uploaded(side, f"{folder}/files", store) for side in spec.files),
-            modules=tuple(_uploaded(side, f"{folder}/modules", store) for side in spec.modules),
-        )
-    except BaseException:
-        with contextlib.suppress(DynamoError):  # A cleanup error must not hide the original one.
-            for path in files.paths_under(store, folder):
-                files.remove(store, path, purge=True)
-        raise
-
-
-def _uploaded(side: SideFile, folder: str, store: Store) -> SideFile:
-    path = f"{folder}/{side.name}"
-    with open_safely(side.path) as file:
-        digest = hashlib.file_digest(file, "sha256").hexdigest()
-        file.seek(0)
-        files.write(store, path, file)
-    return msgspec.structs.replace(side, path=path, digest=digest)
-
-
-def remove(store: Store, spec: JobSpec) -> None:
-    """Delete a job's uploaded side files from the store, ignoring missing files.
-
-    Only paths in `FOLDER` are deleted, so a client can't make the master delete other data.
-    """
-    for side in spec.files + spec.modules:
-        if side.path.startswith(f"{FOLDER}/"):
-            with contextlib.suppress(FileMissing):
-                files.remove(store, side.path, purge=True)
-
-
 # Where tasks run ---------------------------------------------------------------------------------
 
 
@@ -126,7 +80,7 @@ class SideFiles:
         self._store = store
         self._folder = scratch / f"files-{run}"
         self._copies: dict[str, PartialCopy] = {}
-        self.tables: dict[int, Any] = {}
+        self.tables: dict[object, Any] = {}
         """The broadcast outputs that `mapreduce.engine.tasks.broadcast` has loaded, by step."""
 
     def find(self, name: str) -> Path:
@@ -145,6 +99,8 @@ class SideFiles:
         if self._kind == "local" or lookup.exists(self._folder / name):
             return self._fetched(side)
         if name not in self._copies:
+            from mapreduce.engine.usercode.shipping.partial_copies import PartialCopy
+
             self._folder.mkdir(parents=True, exist_ok=True)
             self._copies[name] = PartialCopy(self._store, side.path, self._folder)
         self._copies[name].fetch(start, stop)
@@ -188,6 +144,8 @@ class SideFiles:
 
     def _content(self, side: SideFile) -> Iterator[bytes]:
         """Yield a side file's content, without fetching the ranges again that were read before."""
+        from dynamo import files  # only a cluster needs it
+
         copy = self._copies.pop(side.name, None)
         if copy is None:
             yield from files.read(self._store, side.path)

@@ -83,7 +83,10 @@ def test_small_local_join_input_is_broadcast_and_the_result_can_be_persisted(on_
     joined = WORDS.join(marked)
     joined.explain(**on_cluster)
     assert "join(broadcast)" in capsys.readouterr().out
-    assert joined.persist(**on_cluster).take(1) == [("that", (2, "marked"))]
+    persisted = joined.persist(**on_cluster)
+    assert persisted.take(1) == [("that", (2, "marked"))]
+    again = Dataset.from_items([("that", 0)]).join(persisted, broadcast=True)
+    assert again.collect() == [("that", (0, (2, "marked")))]
 
 
 @pytest.mark.long

@@ -11,6 +11,7 @@ import pytest
 from dynamo import files
 from dynamo.files import writing
 from mapreduce import Cluster, Items, Job
+from mapreduce.cluster import side_file_uploads
 from mapreduce.data.inputs import Slice, numbers
 from mapreduce.engine.usercode.shipping import item_index, modules, sidefiles
 from mapreduce.engine.usercode.shipping.items import ReadItems, side_files
@@ -44,7 +45,7 @@ class Sent:
         spec = modules.zipped(job_spec(files=tuple(side_files([items]))), folder)
         if has_index:
             spec = item_index.with_indexes(spec, folder)
-        self.spec = sidefiles.uploaded(spec, self.store)
+        self.spec = side_file_uploads.uploaded(spec, self.store)
         self.whole_bytes = [self._cost(side.path) for side in self.spec.files]
         self.store.fetched_bytes = 0
         self.side_files = sidefiles.SideFiles(self.spec, "run", "store", self.store, folder)

@@ -7,6 +7,7 @@ import pytest
 
 from dynamo import files
 from dynamo.store import MemoryStore
+from mapreduce.cluster import side_file_uploads
 from mapreduce.engine.plan.specs import Code, JobSpec
 from mapreduce.engine.usercode.shipping import sidefiles
 from mapreduce.errors import JobError
@@ -29,10 +30,10 @@ def test_interrupted_upload_leaves_no_side_files_in_the_store(tmp_path: Path) ->
     spec = JobSpec(name="job", inputs=(), output="/out", code=Code(), files=sent)
     store = InterruptedOnce()
     with pytest.raises(KeyboardInterrupt):
-        sidefiles.uploaded(spec, store)
+        side_file_uploads.uploaded(spec, store)
     assert store.interrupted
     assert list(store.list("")) == []
-    again = sidefiles.uploaded(spec, store)
+    again = side_file_uploads.uploaded(spec, store)
     assert [b"".join(files.read(store, side.path)) for side in again.files] == [b"the\n"] * 2
 
 
@@ -45,7 +46,7 @@ def test_a_side_file_that_another_user_has_changed_is_refused(tmp_path: Path) ->
         output="/out",
         files=sidefiles.from_paths([tmp_path / "stopwords.txt"]),
     )
-    spec = sidefiles.uploaded(spec, store)
+    spec = side_file_uploads.uploaded(spec, store)
     [side] = spec.files
 
     def find(run: str) -> Path:
