@@ -57,6 +57,7 @@ class RunResult:
     Iterate over it, or use it like a list: `len(result)`, `result[0]`, `result[:10]`. Each use
     reads the output from its beginning, so convert it to a list for random access. The
     partitions follow one another, each in the order in which the reducer yielded its pairs.
+    Reading raises `JobError` if another run has replaced the output.
 
     If the job had no `output`, or the output format "pickle", the pairs are the original
     objects. Other formats may return other types, mostly strings (docs/reference/formats.md),
@@ -160,12 +161,12 @@ class RunResult:
             return self.parts, self._read_part
         return self._files.snapshot()
 
-    def _check_as_input(self) -> bool:
-        """Raise if the result has lost files. Return True, with a warning, if it was replaced."""
+    def _check_as_input(self) -> None:
+        """Raise `JobError` if the result has lost files, or another run has replaced it."""
         if self._loss:
             raise JobError(self._loss)
-        files = None if self._is_temporary or not self.parts else self._files
-        return files is not None and files.warn_if_replaced()
+        if self._files and self.parts and not self._is_temporary:
+            self._files.check_not_replaced()
 
     def _pairs(self) -> Iterator[Pair]:
         parts, read_part = self._snapshot()

@@ -1,13 +1,11 @@
 """The files behind a `RunResult`, whose folder other jobs may change while the result exists.
 
-One pass over a result reads the files of one commit. If the output was replaced before the pass
-began, a result and `mapreduce output` warn and read the new files, but a result fails if one of its
-file names no longer exists. After an append, the result of the job that created the table still
-reads only its own files. At a URL, a replaced file is recognized by its size and its ETag or time.
+One pass over a result reads the files of its own commit, and fails if another run has replaced the
+output. After an append, the result of the job that created the table still reads only its own
+files. At a URL, a replaced file is recognized by its size and its ETag or time.
 """
 
 import contextlib
-import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from operator import call
@@ -15,9 +13,9 @@ from typing import TYPE_CHECKING
 
 from dynamo.errors import DynamoError
 from dynamo.store import Store
-from mapreduce.data.outputs import Output, appends, holds_output, snapshots
+from mapreduce.data.outputs import Output, appends, snapshots
 from mapreduce.data.outputs.snapshots import ReadPart, Success
-from mapreduce.engine.runs import named_files
+from mapreduce.errors import JobError
 from mapreduce.terminal import safe_name
 
 if TYPE_CHECKING:
@@ -41,42 +39,32 @@ class ResultFiles:
     is_own: Callable[[Success], bool]
     """A predicate that recognizes the run's own `_SUCCESS`."""
     retry: "Retry" = call
-    has_warned: bool = False
 
     def snapshot(self) -> Snapshot:
-        """Pin the files for one pass over the output. Warn if they are those of a later run."""
+        """Pin the files for one pass over the output. Raise `JobError` if it was replaced."""
         pinned: Snapshot = self.retry(lambda: snapshots.committed(self.folder, self._pin))
         return pinned
 
-    def warn_if_replaced(self) -> bool:
-        """Return True, with a warning, if the folder is known to have the output of a later run."""
+    def check_not_replaced(self) -> None:
+        """Raise `JobError` if the folder is known to have the output of a later run."""
+        is_replaced = False
         # After an error, the job that reads the result still checks its files as it lists them.
         with contextlib.suppress(DynamoError, OSError):
-            return snapshots.committed(self.folder, self._is_replaced)
-        return False
+            is_replaced = snapshots.committed(self.folder, self._is_replaced)
+        if is_replaced:
+            raise self._replaced_error()
 
     def _is_replaced(self, success: Success) -> bool:
-        if is_replaced := success is not None and not self.is_own(appends.origin_of(success)):
-            self._warn()
-        return is_replaced
+        return success is not None and not self.is_own(appends.origin_of(success))
 
     def _pin(self, success: Success) -> Snapshot:
-        names = self.parts
-        # Reading only the original names would return a fraction of a larger output.
-        if self._is_replaced(success) and set(names) < set(current := self._current_parts()):
-            names = current
-        return names, snapshots.pin(self.folder, self.store, names, self.retry)
+        if self._is_replaced(success):
+            raise self._replaced_error()
+        return self.parts, snapshots.pin(self.folder, self.store, self.parts, self.retry)
 
-    def _current_parts(self) -> list[str]:
-        """Return the names of the main output's files, including those of table updates."""
-        listed = named_files.main_files(self.folder)
-        return listed or list(filter(holds_output, snapshots.sizes_in(self.folder)))
-
-    def _warn(self) -> None:
-        if not self.has_warned:
-            self.has_warned = True
-            print(
-                f"warning: another run has written to {safe_name(str(self.folder))}, so this "
-                "result may have the records of the later run",
-                file=sys.stderr,
-            )
+    def _replaced_error(self) -> JobError:
+        return JobError(
+            f"another run has written to {safe_name(str(self.folder))}, so this result's records "
+            "may be gone: give each run its own output, or read the folder's current records by "
+            "its path, as with Dataset.read(result.output)"
+        )

@@ -27,11 +27,12 @@ class ResultInput(NamedTuple):
 
 
 def resolve(result: Result) -> ResultInput:
-    """Return the input for a result. Warn if another run has replaced the result's files."""
-    is_replaced = isinstance(result, RunResult) and result._check_as_input()
+    """Return the input for a result. Raise `JobError` if another run has replaced its files."""
+    if isinstance(result, RunResult):
+        result._check_as_input()
     if not result.parts and not result.output.startswith(KEYS):
         return ResultInput(f"{RANGE}0")
-    count = 1 if is_replaced else len(result.parts)
+    count = len(result.parts)
     if result.output_format == formats.FILES:
         _check_not_hidden(result)
         return ResultInput(folder_of(result), ResultParts(count))
@@ -44,7 +45,7 @@ def resolve(result: Result) -> ResultInput:
     if len(result.parts) == 1 and is_unique:
         return ResultInput(f"{folder}/{first}")
     pattern = "**/" * is_partitioned(result) + (f"part-*.{tag}*" if tag else "part-[0-9]*")
-    return ResultInput(f"{folder}/{pattern}", ResultParts(count, first, is_replaced))
+    return ResultInput(f"{folder}/{pattern}", ResultParts(count, first))
 
 
 def folder_of(result: Result) -> str:

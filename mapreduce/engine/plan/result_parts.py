@@ -17,7 +17,7 @@ class ResultParts(msgspec.Struct, frozen=True):
     first: str = ""
     """The name of the result's first part, or "" if the user has named the files."""
     is_replaced: bool = False
-    """Whether a later run has replaced some or all of the files. All parts in the folder count."""
+    """Whether all parts in the folder are read. Only jobs stored before plan version 6 set this."""
 
     def select(self, path: str, listing: Sequence[InputFile]) -> list[InputFile]:
         """Return the listed files without those of later appends.

@@ -213,9 +213,9 @@ class JobHandle:
     def results(self, *, trust: bool = False) -> RunResult:
         """Wait until the job ends, and return its output.
 
-        If the output in the store has lost files, reading raises an error. If files of the
-        output were replaced, this call warns. Pickled files that the job did not write are
-        never loaded: reading them raises `OutputChanged`.
+        If the output in the store has lost files, or another run has replaced it, reading raises
+        an error. If files were replaced by hand, this call warns. Pickled files that the job did
+        not write are never loaded: reading them raises `OutputChanged`.
 
         Args:
             trust: Load any pickled objects from another user's job, which lets that user run
@@ -236,11 +236,10 @@ class JobHandle:
         if record.output.startswith("/") and not record.has_inline_output:
             # A user who can't access the output files can still read the result's counters.
             with contextlib.suppress(DynamoError):
-                if self._warn_of_changes(record, result.parts) and result._files:
-                    result._files.has_warned = True
+                self._warn_of_changes(record, result.parts)
         return result
 
-    def _warn_of_changes(self, record: JobRecord, parts: Sequence[str]) -> bool:
+    def _warn_of_changes(self, record: JobRecord, parts: Sequence[str]) -> None:
         folder = outputs.open_output("store", record.output, self._store)
         # Jobs that update a table share its folder but use distinct file names, so a later
         # writer is no reason for a warning.
@@ -249,7 +248,6 @@ class JobHandle:
         )
         if change := change or output_changes.replaced_file(self._store, record, parts):
             print(f"warning: {safe_name(change)}", file=sys.stderr)
-        return bool(change)
 
     def _results(self, record: JobRecord, trust: bool = False) -> RunResult:
         if record.state != JobState.SUCCEEDED:

@@ -75,13 +75,14 @@ def test_result_with_many_parts_raises_only_if_a_main_part_is_lost(cluster, appe
         list(job.results())
 
 
-def test_result_with_many_parts_includes_a_partition_that_was_replaced(cluster, capsys):
+def test_result_with_many_parts_is_refused_after_a_partition_was_replaced(cluster, capsys):
     options = {"partition_by": "day", "format": "jsonlines", "cluster": cluster}
     rows = Dataset.range(PARTS_LIMIT + 1, per_task=1000).map(lambda day: {"day": day, "n": 0})
     job = cluster.job(rows.write("/out/corrected", **options).summary["job"])
     correction = Dataset.from_items([{"day": 7, "n": 1}])
     correction.write("/out/corrected", overwrite="partitions", **options)
-    assert len(list(job.results())) == PARTS_LIMIT + 1
+    with pytest.raises(JobError, match="another run has written"):
+        list(job.results())
     assert "has written to" in capsys.readouterr().err
 
 

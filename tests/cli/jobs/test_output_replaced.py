@@ -11,6 +11,7 @@ from dynamo.errors import BeingPublished, DynamoError
 from mapreduce import Cluster, Dataset, Items, Job
 from mapreduce.data.outputs import snapshots
 from mapreduce.data.outputs.store import StoreOutput
+from mapreduce.errors import JobError
 from tests.cli.conftest import done
 from tests.support.interleaving import after_first_call
 
@@ -112,11 +113,11 @@ def test_output_command_prints_one_state_if_appends_overlap_every_listing(
 
 
 @pytest.mark.max_cases(slow=1)
-def test_commit_while_pinning_gives_the_whole_new_output_and_a_warning(write, monkeypatch, capsys):
+def test_commit_while_pinning_is_an_error(write, monkeypatch):
     result = write("old")
     after_first_call(monkeypatch, snapshots, "pin", lambda: write("new", reducers=3))
-    assert sorted(result) == sorted(result) == expected("new")
-    assert capsys.readouterr().err.count("warning: another run has written") == 1
+    with pytest.raises(JobError, match="another run has written"):
+        sorted(result)
 
 
 @pytest.mark.max_cases(slow=1)

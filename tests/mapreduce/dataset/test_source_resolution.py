@@ -36,8 +36,8 @@ def write(numbers, per_task=1, folder="out", **options):
     return rows.write(folder, **{"format": "jsonlines", **INLINE, **options})
 
 
-def numbers_in(result):
-    return sorted(row["n"] for row in Dataset.read(result).collect(**INLINE))
+def numbers_in(*sources):
+    return sorted(row["n"] for row in Dataset.read(*sources).collect(**INLINE))
 
 
 @contextmanager
@@ -110,12 +110,13 @@ def test_schema_reads_the_header_of_a_pipe_without_rows():
 
 
 @pytest.mark.parametrize(("old", "new"), [(1, 3), (3, 2), (2, 1)])
-def test_replaced_result_gives_all_new_rows_and_a_warning(old, new, capsys):
+def test_replaced_result_is_refused_and_its_folder_can_be_read(old, new):
     result = write(range(old))
     write(range(10, 10 + new), overwrite=True)
-    assert numbers_in(result) == list(range(10, 10 + new))
-    assert len(list(Job("copy").run(result, **INLINE))) == new
-    assert capsys.readouterr().err.count("warning: another run has written to") == 1
+    for use in list, numbers_in, lambda source: Job("copy").run(source, **INLINE):
+        with pytest.raises(JobError, match=r"another run has written .*read\(result.output\)"):
+            use(result)
+    assert numbers_in(result.output) == list(range(10, 10 + new))
 
 
 def test_result_that_is_replaced_after_the_job_was_built_is_read_whole(monkeypatch):
@@ -126,8 +127,10 @@ def test_result_that_is_replaced_after_the_job_was_built_is_read_whole(monkeypat
     assert numbers_in(result) == [1, 2, 3]
 
 
-def test_result_that_was_replaced_in_another_format_is_refused():
+def test_result_that_was_replaced_in_another_format_is_refused(monkeypatch):
     result = write([0, 1])
+    resolved = result_inputs.resolve(result)
+    monkeypatch.setattr(result_inputs, "resolve", lambda _: resolved)
     write([2, 3], format="csv", overwrite=True)
     with pytest.raises(JobError, match="replaced by files of another format"):
         numbers_in(result)
@@ -182,12 +185,13 @@ def test_result_with_one_part_can_be_read_twice_in_one_job():
     assert rows.union(rows).collect(**INLINE) == [{"n": 1}] * 2
 
 
-def test_result_whose_partition_was_replaced_gives_all_current_rows(capsys):
+def test_result_whose_partition_was_replaced_is_refused():
     options = {"format": "jsonlines", "partition_by": "day", **INLINE}
     result = Dataset.from_items([{"day": day, "n": 0} for day in (1, 2)]).write("out", **options)
     Dataset.from_items([{"day": 2, "n": 9}]).write("out", overwrite="partitions", **options)
-    assert [row["n"] for row in Dataset.read(result).collect(**INLINE)] == [0, 9]
-    assert "another run has written" in capsys.readouterr().err
+    with pytest.raises(JobError, match="another run has written"):
+        numbers_in(result)
+    assert numbers_in(result.output) == [0, 9]
 
 
 def test_job_does_not_replace_its_input_while_an_append_is_committing(monkeypatch):
