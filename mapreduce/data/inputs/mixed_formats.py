@@ -1,11 +1,12 @@
-"""Keeps the lines of text files from becoming items among the rows of tables.
+"""Keeps the files of one input from mixing records of different kinds.
 
 Under the format "auto", a *description* such as a README is skipped beside tables. A folder or
-archive that has both tables and other plain text is refused.
+archive that has both tables and other plain text is refused. So is an input that has both a job's
+main output and a named output, which often contains the records that the job has set aside.
 """
 
 import posixpath
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
 
 from mapreduce.data.codecs import archive_of, codec_of
@@ -15,6 +16,7 @@ from mapreduce.data.inputs.hidden_files import is_description
 from mapreduce.data.inputs.naming import WILDCARDS
 from mapreduce.data.inputs.sources import InputFile
 from mapreduce.data.locations import file_name, is_url, links
+from mapreduce.data.outputs.parts import holds_output, is_main, named_output_of
 from mapreduce.data.slices import InputSpec, Reader, Slice
 from mapreduce.errors import JobError
 
@@ -49,6 +51,34 @@ def members_to_read(
         held = []
         yield member, reader
     yield from () if is_table else held
+
+
+def check_named_outputs(
+    spec: InputSpec, files: Sequence[InputFile], is_chosen: Callable[[str], bool]
+) -> None:
+    """Raise `JobError` if an input has records of both a job's main output and a named output."""
+    if spec.predates_version_6 or spec.format.partition(":")[0] in ("files", "whole"):
+        return
+    outputs: dict[str, str] = {}  # a named output of each folder
+    for file in files:
+        folder, _, name = file.name.rpartition("/")
+        # Hadoop's main output has names such as part-r-00000.
+        output = named_output_of(name)
+        if output not in ("", "part") and file.size_bytes and is_chosen(file.path):
+            outputs[folder] = output
+    for file in files if outputs else ():
+        folder, _, name = file.name.rpartition("/")
+        root = folder
+        while root not in outputs and "=" in posixpath.basename(root):
+            root = posixpath.dirname(root)
+        if root in outputs and holds_output(name) and file.size_bytes and is_chosen(file.path):
+            main = "**/" * (root != folder) + ("part-*" if is_main(name) else name)
+            raise JobError(
+                f"{spec.local_root or spec.path!r} has both a job's main output and its named "
+                f"output {outputs[root]!r}, whose records would be mixed: in that job's folder, "
+                f"read {main!r} for the main output, or '{outputs[root]}-*' for the named output. "
+                "To read both, give them as two inputs"
+            )
 
 
 class MixCheck:

@@ -19,7 +19,7 @@ from dynamo.store import Store
 from mapreduce.data import formats
 from mapreduce.data.codecs import archive_of, codec_of
 from mapreduce.data.formats import hive
-from mapreduce.data.inputs.mixed_formats import MixCheck, files_to_read
+from mapreduce.data.inputs.mixed_formats import MixCheck, check_named_outputs, files_to_read
 from mapreduce.data.inputs.own_outputs import marked
 from mapreduce.data.inputs.partition_records import with_records
 from mapreduce.data.inputs.publishing import between_commits
@@ -277,6 +277,7 @@ def _choose_files(
         offset = 0
         mix = MixCheck(spec)
         is_chosen = hive.chooser(spec.partitions, partitioned(spec, files))
+        check_named_outputs(spec, files, is_chosen)
         for number, file in enumerate(files):
             if file.stand_in and not spec.format.startswith(("parquet", "auto")):
                 continue

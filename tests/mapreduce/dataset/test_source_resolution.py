@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from mapreduce import Dataset, Job
+from mapreduce import Dataset, Items, Job, Mapper
 from mapreduce.data.outputs import commit_locking
 from mapreduce.data.outputs.tree import TreeOutput
 from mapreduce.engine.plan import plan_version
@@ -174,6 +174,45 @@ def test_result_has_the_same_seeds_as_its_files(count):
     path = f"out/{result.parts[0]}" if count == 1 else "out/part-*"
     samples = [Dataset.read(source).sample(0.5).collect(**INLINE) for source in (result, path)]
     assert samples[0] == samples[1]
+
+
+# Named outputs -----------------------------------------------------------------------------------
+
+
+def write_with_bad_rows(bad, **options):
+    class Check(Mapper):
+        def map(self, key, n):
+            self.context.emit(None, {"day": 1, "n": n}, to="bad" if n in bad else "")
+
+    rows = "jsonlines:keys=no"
+    job = Job("check", mapper=Check, output_format=rows, outputs={"bad": rows}, **options)
+    return job.run(Items([0, 1, 2]), output="out", **INLINE)
+
+
+@pytest.mark.parametrize("path", ["out", "."])
+@pytest.mark.parametrize(
+    ("options", "main"), [({}, "part-*"), ({"partition_by": "day"}, "**/part-*")]
+)
+def test_named_output_is_not_mixed_with_the_main_output(path, options, main):
+    result = write_with_bad_rows([2], **options)
+    with pytest.raises(JobError, match="has both a job's main output") as refusal:
+        numbers_in(path)
+    assert f"read {main!r} for the main output, or 'bad-*'" in str(refusal.value)
+    assert numbers_in(result) == numbers_in(f"out/{main}") == [0, 1]
+    assert numbers_in(f"out/{main}", "out/bad-*") == [0, 1, 2]
+    assert "bad-m-" in str(Dataset.read("out", format="whole").collect(**INLINE))
+
+
+@pytest.mark.parametrize("bad", [[], [0, 1, 2]])
+def test_folder_is_read_if_only_one_output_has_records(bad):
+    write_with_bad_rows(bad)
+    assert numbers_in("out") == [0, 1, 2]
+
+
+def test_stored_job_still_reads_named_outputs(monkeypatch):
+    write_with_bad_rows([2])
+    monkeypatch.setattr(plan_version, "LATEST", 5)
+    assert numbers_in("out") == [0, 1, 2]
 
 
 # The empty path ----------------------------------------------------------------------------------
