@@ -199,7 +199,9 @@ class ReadCsv(ReadRows):
             return []
         samples = {char: list(self._sample(lines, char).values()) for char in present}
         return best_delimiters(
-            Reading(char, rows, self.header_in(rows)) for char, rows in samples.items() if rows
+            Reading(char, rows, self.header_in(rows), part.predates_version_6)
+            for char, rows in samples.items()
+            if rows
         )
 
     def sample(self, lines: list[str]) -> dict[int, Row]:

@@ -176,6 +176,8 @@ class Reading(NamedTuple):
     delimiter: str
     rows: Sequence[Row]
     header: Header
+    needs_rows: bool = False
+    """Whether a header below a title and a gap needs data rows, as before plan version 6."""
 
     @property
     def names(self) -> Row:
@@ -202,7 +204,9 @@ class Reading(NamedTuple):
         if len(self.rows[0]) != 1:
             return self.fit >= _MIN_FIT
         has_title = self.header.is_certain or self.is_at_top
-        return has_title and self.header.row + 1 < len(self.rows) and self.fit >= _MIN_TITLED_FIT
+        has_rows = self.header.row + 1 < len(self.rows)
+        may_be_empty = self.is_at_top and not self.needs_rows
+        return has_title and (has_rows or may_be_empty) and self.fit >= _MIN_TITLED_FIT
 
     @property
     def rank(self) -> tuple[bool, bool, bool, float]:

@@ -120,10 +120,23 @@ def test_detection_defaults_to_a_first_line_header_and_commas(text):
     assert len(items(text)) == text.count("\n") - 1
 
 
-def test_semicolon_file_with_a_title_and_no_rows_needs_the_delimiter_option():
-    assert items("tags\n\na;b;c\n") == [{"tags": "a;b;c"}]
-    assert items("Sales\n\na;b;c\n", "csv:header=yes:delimiter=;") == []
-    assert items("Sales\n\na,b,c\n") == []
+@pytest.mark.parametrize("delimiter", ",;\t|")
+def test_header_below_a_title_and_a_gap_is_no_row(delimiter):
+    assert items(as_csv([["Sales"], [], ["a", "b", "c"]], delimiter=delimiter)) == []
+    two_names = as_csv([["Sales"], [], ["a", "b"]], delimiter=delimiter)
+    assert items(two_names, advised_formats(two_names)[0]) == []
+
+
+def test_single_column_may_have_one_row_with_semicolons():
+    assert items("tags\na;b;c\n") == [{"tags": "a;b;c"}]
+    assert items("tags\n\na;b;c\n", "csv:header=1") == [{"tags": "a;b;c"}]
+
+
+def test_stored_job_reads_a_title_without_rows_as_a_single_column():
+    content = b"Sales\n\na;b;c\n"
+    part = Slice("file", 0, len(content), predates_version_6=True)
+    [batch] = formats.reading("csv:header=yes").read_tables(part, BytesReader(content))
+    assert batch.table.to_pylist() == [{"Sales": "a;b;c"}]
 
 
 @pytest.mark.slow
