@@ -83,7 +83,7 @@ def _on_cluster(running: Running, name: str, inputs: Sequence[Path]) -> tuple[fl
     """Return the CPU time of the program and all servers, and a summary of the output."""
     store = running.client
     for folder in inputs:
-        for path in () if files.is_folder(store, f"/{folder.name}") else folder.iterdir():
+        for path in () if files.paths_under(store, f"/{folder.name}") else folder.iterdir():
             files.write(store, f"/{folder.name}/{path.name}", path.read_bytes())
     output = f"/out/{os.urandom(8).hex()}"
     program = sys.executable, str(FOLDER / "on_cluster.py"), name, str(running.config.path), output
