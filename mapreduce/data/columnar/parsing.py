@@ -77,7 +77,7 @@ def among(texts: Column, wanted: Sequence[str]) -> list[str]:
     return list(map(str, texts.filter(is_wanted).unique()))
 
 
-def matching(texts: Column, pattern: str, is_wanted: bool) -> Column:
+def matching(texts: Column, pattern: str, is_wanted: bool = True) -> Column:
     """Return the strings of a column in which a pattern is found, or else the other strings."""
     is_found = pyarrow.compute.match_substring_regex(texts, pattern)
     return texts.filter(is_found if is_wanted else pyarrow.compute.invert(is_found))

@@ -13,7 +13,7 @@ from typing import Any
 
 import mapreduce.data.inputs.probes as probes
 from dynamo.markers import refusal
-from mapreduce.data.formats.partition_types import Record, record_in
+from mapreduce.data.formats.partition_types import record_in
 from mapreduce.data.inputs.naming import split_glob
 from mapreduce.data.inputs.publishing import InCommit
 from mapreduce.data.inputs.sources import InputFile, InputSource
@@ -31,47 +31,49 @@ def with_records(
 
     Raises `InCommit` if the output is being replaced.
     """
-    search = _Search(source, kind, split_glob(input_path, lambda path: False)[0])
+    search = OutputSearch(source, kind, input_path)
 
     def described(file: InputFile) -> InputFile:
         if "=" not in file.path and "%3D" not in file.path:
             return file
-        folder, name, outer = split_file(file.path)
-        record = search.record_for(folder, outer) if is_part(name) else None
-        return file if record is None else file._replace(partition_types=record)
+        summary, is_partitioned = search.output_of(file.path)
+        record = record_in(summary) if is_partitioned else ()
+        return file if summary is None else file._replace(partition_types=record)
 
     return list(map(described, files))
 
 
-class _Search:
-    """A search for the outputs that contain the partition folders of one input."""
+class OutputSearch:
+    """A search for the outputs that contain the files of one input."""
 
-    def __init__(self, source: InputSource, kind: Source, input_folder: str) -> None:
+    def __init__(self, source: InputSource, kind: Source, input_path: str) -> None:
         self._source = source
         self._kind = kind
-        self._input_folder = input_folder
-        self._record_in = functools.cache(self._read_record)
+        self._input_folder = split_glob(input_path, lambda path: False)[0]
+        self._summary_in = functools.cache(self._read_summary)
         self._levels: dict[str, int | None] = {}
         """For each folder above partition folders, how far below it the outputs are.
 
         The first file decides, so that a table does not cost a request for each of its folders.
         """
 
-    def record_for(self, folder: str, outer: Archives) -> Record | None:
-        """Return the record for the files in `folder`."""
+    def output_of(self, path: str) -> tuple[appends.Summary | None, bool]:
+        """Return the summary of a file's output, and whether the file is in a folder below it."""
+        folder, name, outer = split_file(path)
+        if not is_part(name):
+            return None, False
         chain = [folder]
         while probes.is_partition(chain[0]):
             chain.insert(0, posixpath.dirname(chain[0]))
         if chain[0] not in self._levels:
-            found = (n for n, path in enumerate(chain) if self._record_in(path, outer) is not None)
+            found = (n for n, above in enumerate(chain) if self._summary_in(above, outer))
             self._levels[chain[0]] = next(found, None)
         if (level := self._levels[chain[0]]) is None:
-            return None
-        # An output that is itself the last partition folder has no partition columns.
-        return self._record_in(chain[level], outer) if level < len(chain) - 1 else ()
+            return None, False
+        return self._summary_in(chain[level], outer), level < len(chain) - 1
 
-    def _read_record(self, folder: str, outer: Archives) -> Record | None:
-        """Return the record of the output in `folder`, or None if it is no job's output."""
+    def _read_summary(self, folder: str, outer: Archives) -> appends.Summary | None:
+        """Return the summary of the output in `folder`, or None if it is no job's output."""
 
         def read(name: str) -> bytes | None:
             look = functools.partial(self._read, join_file(folder, name, outer))
@@ -82,10 +84,10 @@ class _Search:
             # While an append commits, its marker stands in for `_SUCCESS`.
             if not appends.log_in(summary := _decoded(marker)):
                 raise InCommit(refusal(folder))
-            return record_in(summary)
+            return summary
         # A commit may have ended between the two reads.
         summary = _decoded(read(SUCCESS) if content is None else content)
-        return record_in(summary) if "job" in summary else None
+        return summary if "job" in summary else None
 
     def _read(self, path: str) -> bytes | None:
         try:

@@ -19,7 +19,7 @@ import msgspec
 
 from dynamo.errors import BeingPublished
 from dynamo.markers import PUBLISHING, SUCCESS, enclosing_outputs
-from mapreduce.data.formats import partition_types
+from mapreduce.data.formats import partition_types, string_columns
 from mapreduce.data.locations import UPDATE
 from mapreduce.data.outputs.parts import tag_in
 
@@ -59,7 +59,8 @@ def extended(previous: Summary, tag: str) -> Log:
 
 def marker(summary: Summary) -> bytes:
     """Return the content of `_PUBLISHING` for the commit that will write `summary`."""
-    fields = {name: summary[name] for name in (FIELD, partition_types.FIELD) if name in summary}
+    names = FIELD, partition_types.FIELD, string_columns.FIELD
+    fields = {name: summary[name] for name in names if name in summary}
     return json.dumps(fields).encode() if FIELD in summary else b""
 
 

@@ -62,6 +62,8 @@ class Part(msgspec.Struct, frozen=True, array_like=True):
     """The names and types of the part's columns, if its format stores them."""
     partition_kinds: tuple[tuple[str, ...], ...] = ()
     """For each column of `partition_by`, the kinds of its values: see `partition_types`."""
+    string_columns: tuple[int, ...] = ()
+    """The CSV or TSV columns whose strings look like numbers: see `formats.string_columns`."""
 
 
 def part_name(index: int, extension: str = "") -> str:

@@ -16,7 +16,7 @@ import mapreduce.data.outputs.appends as appends
 import mapreduce.data.outputs.commit_locking as commit_locking
 import mapreduce.data.outputs.partition_checks as partition_checks
 from dynamo.errors import DynamoError
-from mapreduce.data.formats import hive, partition_types
+from mapreduce.data.formats import hive, partition_types, string_columns
 from mapreduce.data.locations import PUBLISHING, SUCCESS, UPDATE
 from mapreduce.data.outputs.contract import Output
 from mapreduce.data.outputs.parts import (
@@ -47,6 +47,8 @@ class BegunUpdate(commit_locking.Begun, frozen=True):
     """
     partition_kinds: dict[str, str] = msgspec.field(default_factory=dict)
     """The record of the partition columns' types after the update, if the table has one."""
+    kept_strings: set[int] = msgspec.field(default_factory=set)
+    """The table's record of `string_columns` before the update, if the update keeps any files."""
 
 
 class KnownFiles:
@@ -144,12 +146,17 @@ class TableUpdate:
                 self._check_complete()
                 folder.check_distinct((part.name for part in parts), self.files)
                 kinds = self.partition_kinds(parts, dict(partition_types.record_in(summary)))
-                begun = BegunUpdate(run, check(), log=self._log(old), partition_kinds=kinds)
+                strings = string_columns.record_in(folder.summary() if self.kept(parts) else None)
+                begun = BegunUpdate(
+                    run, check(), log=self._log(old), partition_kinds=kinds, kept_strings=strings
+                )
                 folder.mark(UPDATE, msgspec.json.encode(begun))
             complete = {**summary, "schemas": begun.schemas}
             complete.pop(partition_types.FIELD, None)
             if begun.partition_kinds:
                 complete[partition_types.FIELD] = begun.partition_kinds
+            if strings := begun.kept_strings | string_columns.record_in(summary):
+                complete[string_columns.FIELD] = sorted(strings)
             if begun.log:
                 complete[appends.FIELD] = msgspec.to_builtins(begun.log)
             folder.replace(run, parts, complete, of_any_job=True, old=old)

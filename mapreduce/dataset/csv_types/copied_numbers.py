@@ -1,7 +1,7 @@
 """Refuses a copy of unclear numbers, such as 12.345, that would be read back as certain values.
 
-Their text is unclear only in its context. Among commas 12.345 is a fraction, and so it is in any
-output whose field has only values that a job could have written as floats.
+Their text is unclear only in its context. Among commas 12.345 is a fraction, and so is the pair
+10,20 among semicolons.
 """
 
 import itertools
@@ -26,9 +26,10 @@ from mapreduce.values.frozen import frozen
 class CheckCopies(KeepsRows):
     """Infers the types of the unclear fields that a task has written, as a later `read` would."""
 
-    suspects: Mapping[Any, tuple[Suspect, str]]
-    """For each field, its origin and its `FieldType.doubts`."""
+    suspects: Mapping[Any, Suspect]
     delimiter: str
+    mark: str
+    """The decimal mark with which the fields must not be read."""
     on_tables = OnTables.PASSES
 
     @property
@@ -59,13 +60,13 @@ class CheckCopies(KeepsRows):
 
     def _check(self, examples: Mapping[Any, Mapping[str, str]]) -> Iterator[Any]:
         """Yield nothing, or raise `JobError`. As a generator, this runs after the last item."""
-        for name, (suspect, doubts) in self.suspects.items():
+        for name, suspect in self.suspects.items():
             texts = Counter(examples[name].values())
-            values = FieldValues(texts, delimiters={self.delimiter}, from_jobs={True})
+            values = FieldValues(texts, delimiters={self.delimiter})
             values = values.matching(r"\d")  # the reader may take any other string for None
             example = min(values.matching(r"[.,]\d"), default="")
             reading = readings.infer(values) if example else None
-            if isinstance(reading, readings.Reading) and reading.decimal_mark in doubts:
+            if isinstance(reading, readings.Reading) and reading.decimal_mark == self.mark:
                 value = reading.type.parse(reading.notation.rewrite(example))
                 event = f"{shown(example)} would be read back from the output as {value}"
                 raise suspect.refusal(event, "to copy the text")

@@ -10,15 +10,18 @@ from typing import Any, NamedTuple
 
 from dynamo.store import Store
 from mapreduce.data.codecs import archive_of
-from mapreduce.data.formats import Batch, ReadFormat, TableBatch
+from mapreduce.data.formats import Batch, ReadFormat, TableBatch, string_columns
 from mapreduce.data.formats.delimited import item_tables
 from mapreduce.data.formats.delimited.rows import ReadRows, is_named_like_output
 from mapreduce.data.formats.ranges import Lookahead
 from mapreduce.data.formats.wanted import ItemBatch, Wanted
+from mapreduce.data.inputs.partition_records import OutputSearch
+from mapreduce.data.inputs.publishing import between_commits
 from mapreduce.data.inputs.reader import files_of, open_reader
 from mapreduce.data.locations import file_name
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.dataset.csv_types.conversion import FieldName
+from mapreduce.dataset.csv_types.sampled import Written
 from mapreduce.errors import BadRecord
 
 SAMPLE_BYTES = 16 << 20
@@ -35,10 +38,11 @@ EXTRA_BYTES = 4 << 10
 
 
 class ListedFile(NamedTuple):
-    """A whole input file and the format of its input."""
+    """A whole input file, with the format of its input and the search for that input's outputs."""
 
     part: Slice
     input_format: ReadFormat
+    outputs: OutputSearch
 
 
 class SampledRows(NamedTuple):
@@ -47,8 +51,8 @@ class SampledRows(NamedTuple):
     path: str
     file_format: ReadRows
     separator: str
-    is_output: bool
-    """True if a job has written the file."""
+    written: list[Written]
+    """What is known about the origin of each of the `columns`."""
     columns: dict[FieldName, Any]
     """The values of each field, as a tuple or an Arrow array."""
 
@@ -75,7 +79,7 @@ def sample(files: Sequence[ListedFile], store: Store) -> Iterator[SampledRows]:
             for member, file_format, member_reader in _csv_files(file, reader):
                 metered = _MeteredReader(member_reader, share_bytes)
                 as_tables = is_large and item_tables.has_libraries()
-                for rows in _first_rows(member, file_format, metered, as_tables=as_tables):
+                for rows in _first_rows(member, file_format, metered, file.outputs, as_tables):
                     has_rows = has_rows or bool(rows.columns)
                     yield rows
                 used_bytes = min(metered.position, share_bytes)
@@ -145,12 +149,21 @@ class _MeteredReader:
 
 
 def _first_rows(
-    part: Slice, file_format: ReadRows, reader: _MeteredReader, *, as_tables: bool
+    part: Slice,
+    file_format: ReadRows,
+    reader: _MeteredReader,
+    outputs: OutputSearch,
+    as_tables: bool,
 ) -> Iterator[SampledRows]:
     """Read the rows that begin before the reader's limit, and one more row."""
     ahead = Lookahead(part, reader)
     separator = file_format.detect_separator(part, ahead)
-    is_output = part.is_output or is_named_like_output(part)
+    origin: Written = "unknown" if is_named_like_output(part) else "elsewhere"
+    strings = set[int]()
+    if part.is_output and separator in string_columns.ENDINGS:
+        origin = "numbers"
+        summary, _ = between_commits(lambda: outputs.output_of(part.path))
+        strings = string_columns.record_in(summary)
     wanted = Wanted(as_tables=as_tables, parses_tables=as_tables)
     for batch in file_format.read_wanted(part, ahead, wanted):
         count = batch.size
@@ -158,7 +171,10 @@ def _first_rows(
             positions = batch.keys() if isinstance(batch, TableBatch) else dict(batch.pairs)
             count = sum(position < reader.limit_bytes for position in positions)
         columns = _first_values(batch, min(count + 1, batch.size))
-        yield SampledRows(part.path, file_format, separator, is_output, columns)
+        written: list[Written] = [
+            "strings" if n in strings else origin for n in range(len(columns))
+        ]
+        yield SampledRows(part.path, file_format, separator, written, columns)
         if count < batch.size:
             return
 

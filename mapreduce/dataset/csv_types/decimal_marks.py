@@ -29,7 +29,7 @@ class DecimalMarks:
     def settled(self, name: FieldName, values: FieldValues) -> Notation | None:
         """Return the notation that other fields show for the numbers of a field, if any."""
         usual = {";": ",", "\t": "."}.get("".join(self._delimiters))
-        if not usual or True in values.from_jobs:
+        if not usual or values.written - {"elsewhere"}:
             return None
         # A stray decimal point, as in a coordinate, does not make the commas of a file doubtful.
         allows_both = usual == "," and not values.has_sign(".")
@@ -48,8 +48,9 @@ class DecimalMarks:
             return False
         if values.fits(DECIMAL_POINT):
             return False  # The commas group thousands, as in 1,500 and 1,005.25.
-        has_points = any(marks["."] for marks in self._marks_by_file)
-        return has_points or any(map(_is_padded_unevenly, values.by_file.values()))
+        if "strings" in values.written or any(marks["."] for marks in self._marks_by_file):
+            return True
+        return any(map(_is_padded_unevenly, values.by_file.values()))
 
     @functools.cached_property
     def _marks_by_file(self) -> list[dict[str, set[FieldName]]]:

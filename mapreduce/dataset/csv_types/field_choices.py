@@ -63,8 +63,7 @@ def inferred(
             is_doubtful = not has_dates and values.matching(notations.EITHER_MARK)
             known = reading.decimal_mark if reading else "." * (values.delimiters == {","})
             doubts = ".,".replace(known, "") if is_doubtful else ""
-            field = FieldType(name, unclear, marks=missing_markers, problem=problem, doubts=doubts)
-            return msgspec.structs.replace(field, delimiters="".join(sorted(values.delimiters)))
+            return FieldType(name, unclear, marks=missing_markers, problem=problem, doubts=doubts)
     return FieldType(name, source_types.STRING)
 
 

@@ -166,11 +166,11 @@ def _points_may_group(values: FieldValues) -> bool:
 
 
 def _of_written_floats(values: FieldValues) -> Notation | None:
-    """Return the notation of a field that a job has written, if all values are spelled like floats.
+    """Return the notation of a field that jobs have written from floats.
 
-    A pipeline writes no other numbers like that; see `copied_numbers`.
+    The spelling is checked too, because copied numbers keep their text, and may be regional.
     """
-    is_written = values.from_jobs == {True} and _points_may_group(values)
+    is_written = values.written == {"numbers"}
     return PLAIN if is_written and all(map(_WRITTEN_FLOAT.fullmatch, values)) else None
 
 

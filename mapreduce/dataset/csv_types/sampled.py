@@ -5,7 +5,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import Any, Literal
 
 from mapreduce.data import columnar
 from mapreduce.dataset.csv_types.notations import OF_NUMBERS, PLAIN, TO_SHAPE, Notation
@@ -15,6 +15,9 @@ FIRST_VALUES = 30
 """How many values are tried one by one. They rule out most types, which saves a whole pass."""
 COUNTED_VALUES = 1 << 13
 """How many values of an Arrow array are counted at a time, so that a search can end early."""
+
+Written = Literal["numbers", "strings", "unknown", "elsewhere"]
+"""What a job has written to a field; see `string_columns`. Other programs write "elsewhere"."""
 
 
 @dataclass
@@ -28,8 +31,8 @@ class FieldValues:
     """The delimiters of the files that have the field."""
     by_file: dict[str, "FieldValues"] = field(default_factory=dict)
     """The values of each file, including the missing values."""
-    from_jobs: set[bool] = field(default_factory=set)
-    """True for the files that a job has written, and False for any others."""
+    written: set[Written] = field(default_factory=set)
+    """How the files that have the field were written."""
 
     def add(self, values: Any, path: str = "", delimiter: str = "") -> None:
         """Add a tuple or an Arrow array of a file's strings."""

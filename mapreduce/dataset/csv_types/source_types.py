@@ -47,7 +47,7 @@ class FieldType(msgspec.Struct, frozen=True, array_like=True):
     """The name of a `StrictType`, one of the kinds above, or "unsampled" before plan version 6."""
     notation: str = ""
     delimiters: str = ""
-    """The sampled files' delimiters, if the field is unclear or has a regional notation."""
+    """The sampled files' delimiters, if the field has a regional notation."""
     marks: tuple[str, ...] = ()
     problem: str = ""
     """For an unclear or unsampled field, the cause and the remedy."""

@@ -73,8 +73,9 @@ class Spellings:
 
     def of_values(self, values: Iterable[Any]) -> list[Any]:
         """Return the text of each float and date that was read, and any other value itself."""
-        by_id = self._by_id
-        return [by_id.get(id(v), v) if type(v) in _UNSHARED else v for v in values]
+        texts = ((v, self._by_id.get(id(v)) if type(v) in _UNSHARED else None) for v in values)
+        # A float that prints like its text stays a float, so that the writer records no string.
+        return [v if text is None or text == str(v) else text for v, text in texts]
 
     def of_field(self, name: FieldName, value: Any) -> Any:
         """Return the text of a value that was read from the field `name`, or the value itself."""

@@ -122,6 +122,10 @@ class Committer:
             yield from self._look_at_old_output(parts)
             if run.update or schemas.differing(parts):
                 rewritten = yield from self._unify_schemas(parts)
+            if rewritten and any(part.string_columns for part in parts):  # columns may have moved
+                replaced = yield from requests.ReadRewritten(rewritten)
+                parts = [replaced.get(part.name, part) for part in run.output_parts()]
+            record |= tables.strings_record(run.spec, parts)
             if run.spellings:
                 record[_SPELLINGS] = run.spellings
             proposal = Commit({**self._summarize(), **record}, entries, rewritten)

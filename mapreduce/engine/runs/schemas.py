@@ -120,8 +120,10 @@ def rewrite(spec: JobSpec, folder: Output, task: RewriteTask) -> Part:
     if output_format.startswith("parquet"):
         written = _as_parquet(spec, folder, task, blocks, form.compress)
     else:
-        content = form.with_header(json.loads(task.schema), blocks, part.name, part.schema)
-        written = folder.write(part.name, "rewritten", content)
+        names = json.loads(task.schema)
+        content = form.with_header(names, blocks, part.name, part.schema)
+        strings = tuple(names.index(json.loads(part.schema)[at]) for at in part.string_columns)
+        written = replace(folder.write(part.name, "rewritten", content), string_columns=strings)
     return replace(written, schema=task.schema, partition_kinds=part.partition_kinds)
 
 

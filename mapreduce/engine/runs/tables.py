@@ -12,7 +12,7 @@ from typing import Any
 
 from dynamo.store import Store
 from mapreduce.data import codecs, formats
-from mapreduce.data.formats import hive, partition_types
+from mapreduce.data.formats import hive, partition_types, string_columns
 from mapreduce.data.formats.separators import delimiter_name
 from mapreduce.data.outputs import Output, Part, holds_output, is_main, partition_checks
 from mapreduce.data.outputs.parts import format_extension, part_name, tag_for, tag_in
@@ -191,6 +191,20 @@ def delimiter_record(spec: JobSpec) -> dict[str, str]:
         return {}
     form: Any = formats.writing(spec.output_format)
     return {_DELIMITER: delimiter_name(form.reads_back().separator)}
+
+
+def strings_record(spec: JobSpec, parts: Iterable[Part]) -> dict[str, list[int]]:
+    """Return the field of `_SUCCESS` that `string_columns` describes, unless it is empty."""
+    if plan_version.of(spec.code.pipeline) < 6:
+        return {}
+    indexes: set[int] = set()
+    copied = spec.copied_numbers
+    for part in (part for part in parts if part.string_columns):
+        header = getattr(formats.writing(spec.output_format), "header", "")
+        listed = header.split(",") if header not in ("", "no") else []
+        names = dict(enumerate(json.loads(part.schema) if part.schema else listed))
+        indexes.update(at for at in part.string_columns if names.get(at, at) not in copied)
+    return {string_columns.FIELD: sorted(indexes)} if indexes else {}
 
 
 def _check_delimiter(spec: JobSpec, folder: Output) -> None:

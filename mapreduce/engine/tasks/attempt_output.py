@@ -432,7 +432,8 @@ class _PartStream:
         part = self._writer.close()
         if getattr(self._encoder, "restarts", ()):
             part = self._rewrite_part(self._encoder, part)
-        return msgspec.structs.replace(part, schema=self._encoder.schema)
+        strings = tuple(sorted(getattr(self._encoder, "string_columns", ())))
+        return msgspec.structs.replace(part, schema=self._encoder.schema, string_columns=strings)
 
     def _rewrite_part(self, encoder: Any, part: Part) -> Part:
         """Rewrite a part whose schema was widened after its first rows had been stored."""

@@ -37,7 +37,7 @@ HARMLESS = {
     *("reuse", "reuse_despite_changes", "reuse_check", "output", "owner", "arguments"),
     *("series", "submission", "overwrite", "overwrite_partitions", "append", "labels"),
     *("is_attached", "accepts_inline_output", "map_hints", "reduce_hints", "caller"),
-    "call_site",
+    *("call_site", "copied_numbers"),
     "results",  # It only selects input files, and the selected files are fingerprinted.
     "seeds",  # See `Reads.context`.
     "skip_bad_records",  # See `Reads.max_skipped`.

@@ -10,6 +10,7 @@ import dataclasses
 import functools
 import itertools
 import json
+import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -19,6 +20,7 @@ from mapreduce.api import Pair
 from mapreduce.data import columnar
 from mapreduce.data.codecs import Compressor
 from mapreduce.data.columnar.tables import Column
+from mapreduce.data.formats import string_columns
 from mapreduce.data.formats.arrays import as_field, may_be_abbreviated
 from mapreduce.data.formats.contract import (
     BlockEncoder,
@@ -38,20 +40,25 @@ from mapreduce.errors import BadRecord
 
 @dataclass
 class _Columns:
-    """The columns seen so far while writing a file with dicts=yes."""
+    """The columns seen so far while writing a file. Only dicts=yes gives them `names`."""
 
     names: dict[Any, None] = dataclasses.field(default_factory=dict)
     has_other_rows: bool = False
     """True if any row was not a dict, so that its fields were written by position."""
+    with_strings: set[int] = dataclasses.field(default_factory=set)
+    """The indexes for the record in `string_columns`."""
 
 
 class _RowEncoder(BlockEncoder):
     """A CSV or TSV encoder that accepts whole columns as well as pairs."""
 
     def __init__(
-        self, form: "WriteRows", write: Callable[[list[Pair]], bytes], head: bytes
+        self, form: "WriteRows", write: Callable[[_Columns, list[Pair]], bytes], head: bytes
     ) -> None:
-        super().__init__(write, head, None if form.compress == "no" else Compressor(form.compress))
+        self._columns = _Columns()
+        self.string_columns = self._columns.with_strings
+        compressor = None if form.compress == "no" else Compressor(form.compress)
+        super().__init__(functools.partial(write, self._columns), head, compressor)
         self._form = form
 
     def add_columns(self, columns: Sequence[Column]) -> bytes | None:
@@ -61,7 +68,14 @@ class _RowEncoder(BlockEncoder):
         """
         if self._form.formulas == "escape":
             columns = list(map(self._form.formula_pattern.escape_column, columns))
-        return self.add_lines(self._form.write_columns(columns)) if columns else None
+        if not columns:
+            return None
+        data = self._form.write_columns(columns)
+        if pattern := self._form.doubtful_pattern(data):
+            for at, column in enumerate(columns):
+                if columnar.parsing.is_text(column) and columnar.parsing.matching(column, pattern):
+                    self.string_columns.add(at)
+        return self.add_lines(data)
 
 
 class _DictEncoder(_RowEncoder):
@@ -73,9 +87,8 @@ class _DictEncoder(_RowEncoder):
         write: Callable[[_Columns, list[Pair]], bytes],
         known_names: Callable[[], Iterable[str]],
     ) -> None:
-        self._columns = _Columns()
         self._known_names = known_names
-        super().__init__(form, functools.partial(write, self._columns), b"")
+        super().__init__(form, write, b"")
 
     def add_rows(self, row: Mapping[str, Column], rows: int) -> bytes | None:
         """Encode dict rows that are given as named columns. Returns as `add_columns` does."""
@@ -133,7 +146,7 @@ class WriteRows(BlockFormat, ABC):
     def encoder(self, first_part: bool = True) -> Encoder:
         if self.dicts:
             return self.dict_encoder(list)
-        return _RowEncoder(self, self.write, self.head() if first_part else b"")
+        return _RowEncoder(self, self._write_rows, self.head() if first_part else b"")
 
     def dict_encoder(self, known_names: Callable[[], Iterable[str]]) -> Encoder:
         """Return an encoder for dicts=yes. An empty file has `known_names()` as its header."""
@@ -168,7 +181,8 @@ class WriteRows(BlockFormat, ABC):
             if not names:
                 names.update(dict.fromkeys(row))
                 head = encoded([self.header_line(self.escaped(names))], [pair], self.errors)
-        return head + self.write([(None, list(map(row.get, names))) for _, row in pairs])
+        rows: list[Pair] = [(None, list(map(row.get, names))) for _, row in pairs]
+        return head + self._write_rows(columns, rows)
 
     def _write_without_header(self, columns: _Columns, pairs: list[Pair]) -> bytes:
         """Encode dict values without a header, ordering fields by their first appearance."""
@@ -179,7 +193,7 @@ class WriteRows(BlockFormat, ABC):
             elif not row.keys() <= columns.names.keys():
                 columns.names.update(dict.fromkeys(row))
             rows.append((None, list(map(row.get, columns.names)) if isinstance(row, dict) else row))
-        return self.write(rows)
+        return self._write_rows(columns, rows)
 
     @abstractmethod
     def lines(self, rows: list[list[Any]]) -> list[str]:
@@ -201,7 +215,21 @@ class WriteRows(BlockFormat, ABC):
     def head(self) -> bytes:
         return self.header_line(self.escaped(self._names)).encode() if self._names else b""
 
+    def doubtful_pattern(self, data: bytes) -> str:
+        """Return the pattern of the strings for `string_columns`, or "" if the lines have none."""
+        endings = string_columns.ENDINGS.get(self._separator, ())
+        present = "|".join(end for end in endings if re.search(rf"{end}\b".encode(), data))
+        return present and rf"^ *[-+]?\d+(?:{present}) *$"
+
+    @functools.cached_property
+    def _separator(self) -> str:
+        read_format: Any = self.reads_back()
+        return str(read_format.separator)
+
     def write(self, pairs: list[Pair]) -> bytes:
+        return self._write_rows(_Columns(), pairs)
+
+    def _write_rows(self, columns: _Columns, pairs: list[Pair]) -> bytes:
         rows = list(self._rows(pairs))
         if bytes in set(map(type, itertools.chain.from_iterable(rows))):
             raise _has_bytes(rows, pairs)
@@ -210,6 +238,11 @@ class WriteRows(BlockFormat, ABC):
         if self.formulas == "escape":
             rows = list(map(self.escaped, rows))
         data = encoded(self.lines(rows), pairs, self.errors)
+        if pattern := self.doubtful_pattern(data):
+            search = re.compile(pattern, re.MULTILINE).search
+            for at, values in enumerate(itertools.zip_longest(*rows)):
+                if search("\n".join([value for value in values if isinstance(value, str)])):
+                    columns.with_strings.add(at)
         has_arrow_array = b"[\n" in data or rb"[\n" in data  # TSV escapes the newline
         if has_arrow_array or may_be_abbreviated(data):
             rows = [list(map(as_field, row)) for row in rows]

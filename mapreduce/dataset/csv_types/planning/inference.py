@@ -23,10 +23,13 @@ from mapreduce.data.formats import by_ending, hive
 from mapreduce.data.formats.delimited.rows import ReadRows
 from mapreduce.data.inputs import Slice
 from mapreduce.data.inputs.mixed_formats import files_to_read
-from mapreduce.data.locations import is_scan
+from mapreduce.data.inputs.partition_records import OutputSearch
+from mapreduce.data.inputs.reader import Sources
+from mapreduce.data.locations import is_scan, source_of
 from mapreduce.dataset.base.fields import near_miss
 from mapreduce.dataset.csv_types import csv_sample, field_choices, source_types
 from mapreduce.dataset.csv_types.conversion import FieldName
+from mapreduce.dataset.csv_types.csv_sample import ListedFile
 from mapreduce.dataset.csv_types.decimal_marks import DecimalMarks
 from mapreduce.dataset.csv_types.declared_types import NUMBER_TYPES
 from mapreduce.dataset.csv_types.sampled import FieldValues
@@ -169,20 +172,20 @@ class _Sample:
     has_other_formats: bool = False
 
     def read(self, job_inputs: Sequence[Input], store: Store | None) -> None:
-        files: list[csv_sample.ListedFile] = []
+        files: list[ListedFile] = []
         for job_input in job_inputs:
             input_format = formats.reading(job_input.format or "")
             all_paths, chosen = _list_files(job_input, store)
-            files += (csv_sample.ListedFile(part, input_format) for part in chosen)
+            files += chosen
             self.has_other_formats |= not chosen
-            self.recorded.update(*(part.recorded_columns for part in chosen))
+            self.recorded.update(*(file.part.recorded_columns for file in chosen))
             for path in all_paths:
                 self._add_path(path, input_format.of_file(path))
         for rows in csv_sample.sample(files, MemoryStore() if store is None else store):
             self._add_path(rows.path, rows.file_format)  # an archive has folders too
-            for name, values in rows.columns.items():
+            for (name, values), written in zip(rows.columns.items(), rows.written):
                 self.in_files[name].add(values, rows.path, rows.separator)
-                self.in_files[name].from_jobs.add(rows.is_output)
+                self.in_files[name].written.add(written)
 
     def _add_path(self, path: str, file_format: formats.ReadFormat) -> None:
         if not isinstance(file_format, ReadRows):
@@ -192,7 +195,7 @@ class _Sample:
                 self.in_paths[name].add(value)
 
 
-def _list_files(job_input: Input, store: Store | None) -> tuple[list[str], list[Slice]]:
+def _list_files(job_input: Input, store: Store | None) -> tuple[list[str], list[ListedFile]]:
     """Return the paths in all partitions of an input, and the files that the job will read.
 
     Both are empty if the input has no CSV or TSV file.
@@ -217,4 +220,6 @@ def _list_files(job_input: Input, store: Store | None) -> tuple[list[str], list[
         return [], []
     splits = inputs.plan(kind, [spec], store, split_bytes=1 << 60, listed={spec.path: listing})
     paths = [file.path for file in files_to_read(spec, listing)]
-    return paths, [part for split in splits for part in split.slices]
+    source = source_of(kind, spec.path)
+    outputs = OutputSearch(Sources(store)[source], source, spec.path)
+    return paths, [ListedFile(part, input_format, outputs) for s in splits for part in s.slices]

@@ -53,6 +53,8 @@ class Column(NamedTuple):
     """The CSV fields from which an expression or aggregate has computed the field."""
     is_as_read: bool = False
     """True if the rows may still contain the field's text, so that a later task can convert it."""
+    has_strings: bool = True
+    """False if all values stem from CSV fields that were inferred as numbers or dates."""
 
     @property
     def origins(self) -> Origins:
@@ -81,24 +83,28 @@ class Lineage:
         def column(kind: FieldType) -> Column:
             origin = Origin(source, kind)
             is_traced = origin.is_converted_implicitly or kind.problem or kind.equal_spellings
-            return Column((origin,) if is_traced else (), (), not types.has_other_formats)
+            has_strings = not kind.is_converted or bool(kind.problem) or types.has_other_formats
+            copied = (origin,) if is_traced else ()
+            return Column(copied, (), not types.has_other_formats, has_strings)
 
         columns = {kind.name: column(kind) for kind in types.fields}
         is_only_csv = not (types.refusal or types.has_other_formats)
         return cls(columns, (), is_only_csv, source.declared.entries())
 
     @classmethod
-    def merged(cls, lineages: Sequence["Lineage"]) -> "Lineage":
+    def merged(cls, lineages: Sequence["Lineage"], *, is_union: bool) -> "Lineage":
         """Return the lineage of a union or join."""
         if len(lineages) == 1:
             return lineages[0]
         columns: dict[Any, Column] = {}
         for name, column in itertools.chain(*(lineage.columns.items() for lineage in lineages)):
             known = columns.get(name, column)
+            is_untraced = is_union and any(name not in other.columns for other in lineages)
             columns[name] = Column(
                 _distinct(known.copied, column.copied),
                 _distinct(known.computed, column.computed),
                 known.is_as_read and column.is_as_read,
+                known.has_strings or column.has_strings or is_untraced,
             )
         hidden = _distinct(*(lineage.hidden for lineage in lineages))
         entries = OWN_TYPES if any(lineage.entries for lineage in lineages) else ""
@@ -107,6 +113,11 @@ class Lineage:
     @property
     def all_origins(self) -> Origins:
         return _distinct(self.hidden, *(column.origins for column in self.columns.values()))
+
+    @property
+    def copied_numbers(self) -> tuple[Any, ...]:
+        """The fields whose strings can only be the text of converted values."""
+        return tuple(name for name, column in self.columns.items() if not column.has_strings)
 
     def column(self, name: Any) -> Column:
         return self.columns.get(name, Column(computed=self.hidden))
@@ -180,9 +191,9 @@ class Lineage:
         return Column((), self.used_by(key))
 
     def _of_expression(self, expression: "Expression") -> Column:
-        copied = next(map(self.column, self.names_like([expression.copied])), Column()).copied
+        source = next(map(self.column, self.names_like([expression.copied])), Column())
         used = (self.columns[name].origins for name in self.names_like(expression.fields))
-        return Column(copied, _distinct(self.hidden, *used))
+        return source._replace(computed=_distinct(self.hidden, *used), is_as_read=False)
 
 
 def _is_filter(operation: Call | Awaited) -> bool:

@@ -28,7 +28,7 @@ from mapreduce.dataset.csv_types.source_types import (
 )
 from mapreduce.dataset.csv_types.strict_types import BOOL, BY_NAME, DATE, INT, UNKNOWN
 from mapreduce.dataset.csv_types.unclear_fields import CheckedKey, RefuseUnclear, Suspect, Suspects
-from mapreduce.dataset.plan.nodes import Apply, Node, Placed, Shuffle, Source, in_order
+from mapreduce.dataset.plan.nodes import Apply, Node, Placed, Shuffle, Source, Union, in_order
 from mapreduce.dataset.shuffles.aggregation import PartialRows
 from mapreduce.dataset.shuffles.sql_aggregates import SqlAggregates
 from mapreduce.dataset.verbs.chance import KeyedPart
@@ -70,7 +70,8 @@ def guarded(
             done[node] = node, node.earlier_lineage or of_files
         else:
             parents, lineages = zip(*(done[parent] for parent in node.parents))
-            done[node] = _guarded_node(replace(node, parents=parents), Lineage.merged(lineages))
+            merged = Lineage.merged(lineages, is_union=isinstance(node, Union))
+            done[node] = _guarded_node(replace(node, parents=parents), merged)
     last, lineage = done[last]
     return Guarded(last, _with_folders(types, lineage, partition_by), dict(done.values()))
 
@@ -144,16 +145,15 @@ def _with_checks(operation: Operation, lineage: Lineage) -> list[Operation]:
 
 def with_copy_check(last: Node, lineage: Lineage, delimiter: str) -> Node:
     """Return the pipeline with the check that its CSV or TSV output needs, if any."""
-    # Only among semicolons would the comma in 10,20 be taken for a decimal mark. The point in a
-    # TSV file's 1.234 is nearly always one, so it may be copied to another TSV file.
+    # The output's record of `string_columns` keeps any other copies unclear.
+    misread = {";": ",", "\t": ""}.get(delimiter, ".")
     suspects = {
-        name: (_suspect_of(origin), doubts)
+        name: _suspect_of(origin)
         for name, column in lineage.columns.items()
         for origin in column.copied
-        if (doubts := origin.type.doubts if delimiter == ";" else origin.type.doubts.strip(","))
-        if not origin.type.delimiters == delimiter == "\t"
+        if misread and misread in origin.type.doubts
     }
-    return Apply((last,), (CheckCopies(suspects, delimiter),)) if suspects else last
+    return Apply((last,), (CheckCopies(suspects, delimiter, misread),)) if suspects else last
 
 
 def _is_function(key: Function | None) -> bool:
@@ -187,10 +187,10 @@ def _suspects_of(name: Any, lineage: Lineage) -> Suspects:
     """Return the unclear fields from which a field may stem. None stands for any value."""
     if name is not None and name not in lineage.columns and lineage.is_only_csv:
         return (_suspect(field_choices.unsampled(name), lineage.entries),)
-    copied, computed, _ = Column((), lineage.all_origins) if name is None else lineage.column(name)
-    unclear = (o for o in computed if o.type.kind in (UNCLEAR_NUMBERS, UNCLEAR_DATES))
+    column = Column((), lineage.all_origins) if name is None else lineage.column(name)
+    unclear = (o for o in column.computed if o.type.kind in (UNCLEAR_NUMBERS, UNCLEAR_DATES))
     return (
-        *(_suspect_of(origin) for origin in copied if origin.type.problem),
+        *(_suspect_of(origin) for origin in column.copied if origin.type.problem),
         *(_suspect_of(origin)._replace(is_copy=False) for origin in unclear),
     )
 

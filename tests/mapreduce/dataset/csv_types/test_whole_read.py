@@ -134,12 +134,18 @@ def test_number_is_read_back_without_the_values_that_showed_its_notation(
 
 @pytest.mark.max_cases(slow=3)
 @pytest.mark.parametrize(("output", "cell"), [(SEMICOLONS, "12.345"), ({}, "12.345")])
-def test_unclear_numbers_are_copied_unless_they_would_pass_for_floats(both_paths, output, cell):
+def test_unclear_numbers_stay_unclear_without_their_other_values(both_paths, output, cell):
     rows = Dataset.read(write_columns("in.csv", ";", id="12", it=[cell, "950"]))
     rows.write("all.tsv", **output, **HERE)
     assert first_row("all.tsv", **output) == [1, cell]
-    with pytest.raises(JobError, match=rf"'{cell}' would be read back from the output as 12\.345"):
-        rows.filter("id = 1").write("first.tsv", **output, **HERE)
+    rows.filter("id = 1").write("first.tsv", **output, **HERE)
+    assert first_row("first.tsv", **output) == [1, cell]
+
+
+def test_possible_pairs_are_not_copied_among_semicolons():
+    rows = Dataset.read(save("in.tsv", "\t", ["4.5", "10,20"]))
+    with pytest.raises(JobError, match=r"'10,20' would be read back from the output as 10\.2"):
+        rows.write("out.csv", **SEMICOLONS, **HERE)
 
 
 def test_unclear_commas_are_copied_among_semicolons_and_stay_unclear():
@@ -153,10 +159,10 @@ def test_a_copy_among_tabs_keeps_scores_and_pairs(cells):
     assert first_row("out.tsv", infer_types=False) == cells
 
 
-def test_part_of_an_output_keeps_its_floats_without_the_folder():
+def test_part_without_its_folder_is_not_settled_by_other_fields():
     prices = Dataset.read(write("in.csv", "id;price\n1;9,5\n"))
     prices.with_columns({"rate": "id + 0.125::double"}).write("out", **SEMICOLONS, **HERE)
-    assert first_row(shutil.copy("out/part-00000.csv", ".")) == [1, 9.5, 1.125]
+    assert first_row(shutil.copy("out/part-00000.csv", ".")) == [1, 9.5, "1.125"]
 
 
 @pytest.mark.parametrize(
