@@ -43,7 +43,7 @@ class Rows(KeepsRows):
 
     def _records(self, items: Items) -> Iterator[Pair]:
         convert = self.convert
-        keeps_dicts = convert is None or convert is as_row
+        keeps_dicts = convert in (None, as_row, _named_fields)
         for item in items:
             if keeps_dicts and type(item) is dict and has_plain_values(item):
                 yield None, item.copy()  # a fast path with the same result as the `else` branch

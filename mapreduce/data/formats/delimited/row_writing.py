@@ -35,6 +35,7 @@ from mapreduce.data.formats.delimited.formulas import PLAIN, FormulaPattern
 from mapreduce.data.formats.delimited.headers import Row
 from mapreduce.data.formats.separators import check_key_fields
 from mapreduce.data.formats.text.text_output import encoded
+from mapreduce.data.row_loops import classes_of
 from mapreduce.errors import BadRecord
 
 
@@ -181,8 +182,7 @@ class WriteRows(BlockFormat, ABC):
             if not names:
                 names.update(dict.fromkeys(row))
                 head = encoded([self.header_line(self.escaped(names))], [pair], self.errors)
-        rows: list[Pair] = [(None, list(map(row.get, names))) for _, row in pairs]
-        return head + self._write_rows(columns, rows)
+        return head + self._encode(columns, [[*map(row.get, names)] for _, row in pairs], pairs)
 
     def _write_without_header(self, columns: _Columns, pairs: list[Pair]) -> bytes:
         """Encode dict values without a header, ordering fields by their first appearance."""
@@ -230,8 +230,10 @@ class WriteRows(BlockFormat, ABC):
         return self._write_rows(_Columns(), pairs)
 
     def _write_rows(self, columns: _Columns, pairs: list[Pair]) -> bytes:
-        rows = list(self._rows(pairs))
-        if bytes in set(map(type, itertools.chain.from_iterable(rows))):
+        return self._encode(columns, list(self._rows(pairs)), pairs)
+
+    def _encode(self, columns: _Columns, rows: list[list[Any]], pairs: list[Pair]) -> bytes:
+        if bytes in classes_of(itertools.chain.from_iterable(rows)):
             raise _has_bytes(rows, pairs)
         if self._names and not set(map(len, rows)) <= {len(self._names)}:
             raise self._other_length(rows, pairs)
