@@ -55,6 +55,12 @@ def is_text(column: Column) -> bool:
     return bool(pyarrow.types.is_string(column.type))
 
 
+def prints_as(values: Column, texts: Column) -> bool:
+    """Return whether a column contains integers or dates, for which `str` returns `texts`."""
+    is_simple = values.type in (pyarrow.int64(), pyarrow.date32())
+    return is_simple and bool(values.cast(pyarrow.string()).equals(texts))
+
+
 def with_nulls(texts: Column, nulls: Sequence[str]) -> Column:
     """Replace the strings listed in `nulls` with null."""
     if not nulls:

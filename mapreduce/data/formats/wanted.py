@@ -49,6 +49,8 @@ class _Request(NamedTuple):
     """A callback that receives the reasons why a reader returns rows despite `as_tables`."""
     encoded: tuple[str, ...] = ()
     """The fields that the mapper only groups by, and so accepts as dictionary arrays."""
+    gains_little: bool = False
+    """True if tables only speed up parsing, so that importing pyarrow takes more input to repay."""
 
 
 class Wanted(_Request):

@@ -2,13 +2,17 @@
 
 import functools
 from collections.abc import Callable, Hashable, Iterable, Mapping
+from dataclasses import replace
 from typing import Any
 
 from mapreduce.api import Context
 from mapreduce.columns.exact_columns import TEXT, UNTYPED, Columns
+from mapreduce.data import columnar
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.wanted import ALL, Wanted
-from mapreduce.dataset.base.operations import OnTables
+from mapreduce.dataset.base.operations import Items, OnTables, TypesAround
 from mapreduce.dataset.csv_types import notations, remedies, strict_types
 from mapreduce.dataset.csv_types.conversion import Conversion, Converter, Declaration, FieldName
 from mapreduce.dataset.csv_types.missing_values import ByField, MissingValues
@@ -59,19 +63,42 @@ class Inferred(Conversion):
     """The fields whose text is copied to the output, where 1.234 must become 1234."""
     entries: str = ""
     """The user's `types`, for remedies; see `Typed.entries`."""
+    checked: tuple[FieldName, ...] = ()
+    """The fields in which Arrow has parsed every value, and none is missing."""
 
     @property
     def on_tables(self) -> OnTables:
         # Even if rows follow, pyarrow converts a large file faster than Python does.
         benefit = OnTables.GAINS if self.types else OnTables.PASSES
-        return benefit.only_if(not self.remembered and not self.in_folders)
+        return benefit.only_if(not self.in_folders and not (self.remembered and self.is_late))
+
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        if not (self.remembered and isinstance(items, TableStream)):
+            return super().run(items, types, context)
+        # A value needs no record if it prints like its text. Once a field has had another text, it
+        # is always recorded, because Python shares the objects of small integers between rows.
+        recorded: set[str] = set()
+
+        def rows_of(table: ItemTable) -> Iterable[Any]:
+            if not self._converts(context.input):
+                return table
+            texts = table.row()
+            row = self.of_table(table).row()
+            names = (name for name in row if name in self.remembered)
+            recorded.update(n for n in names if not columnar.parsing.prints_as(row[n], texts[n]))
+            rows = table.with_layout({n: texts[n] if n in recorded else row[n] for n in row})
+            checked = tuple(name for name in recorded & row.keys() if not row[name].null_count)
+            rest = replace(self, declared=tuple(row.keys() - recorded), checked=checked)
+            return rest.apply(iter(rows), context)
+
+        return iter(items.map(rows_of, lambda rows: self.apply(rows, context)))
 
     @property
     def label(self) -> str:
         return "" if self.is_default else "infer_types()"
 
     def wanted(self, following: Wanted) -> Wanted:
-        return following
+        return following._replace(gains_little=True) if self.remembered else following
 
     def columns_after(self, columns: Columns) -> Columns:
         return {name: self._column_type(name, kind) for name, kind in columns.items()}
@@ -125,6 +152,8 @@ class Inferred(Conversion):
             convert = functools.partial(_convert_folder, convert)
         if self.is_late:  # a cache would confuse equal values, as 1 and 1.0
             convert = functools.partial(unless_marked, convert)
+        elif field.name in self.checked and field.parse is FLOAT.parse and not field.notation.name:
+            convert = float
         else:
             cache_size = min(MAX_CACHED_PER_FIELD, MAX_CACHED // len(self.types))
             convert = functools.lru_cache(cache_size)(convert)

@@ -44,50 +44,57 @@ class Spellings:
         self._window = rows * field_count
         self._max_recorded = (2 * rows + 8 * MIN_ROWS) * field_count
         self._regional = regional
-        self._recorded: list[tuple[FieldName, Any, str]] = []
-        """Each field, value and text. Holding the values keeps their ids from being used again."""
-        self._by_field: dict[tuple[FieldName, int], Any] = {}
+        self._recorded: list[tuple[dict[int, str], int, str, Any]] = []
+        """The entries of `_by_field`. Holding their values keeps the ids from being used again."""
+        self._by_field: dict[FieldName, dict[int, str]] = {}
         self._by_id: dict[int, Any] = {}
 
     def recording(self, name: FieldName, convert: Converter) -> Converter:
         """Return a converter that also records the text of each value."""
         is_plain = name not in self._regional
+        texts = self._by_field.setdefault(name, {})
+        recorded = self._recorded
 
         def record(text: Any) -> Any:
             value = convert(text)
             if type(text) is str and PREFIX not in text:
-                self._recorded.append((name, value, text))
-                self._by_field[name, id(value)] = text
-                if is_plain:
-                    self._by_id[id(value)] = text
-                if len(self._recorded) > self._max_recorded:
+                recorded.append((texts, key := id(value), text, value))
+                texts[key] = text
+                if is_plain and type(value) in _UNSHARED:
+                    self._by_id[key] = text
+                if len(recorded) > self._max_recorded:
                     self._forget_oldest()
             return value
 
         return record
 
     def _forget_oldest(self) -> None:
-        self._recorded = kept = self._recorded[-self._window :]
-        self._by_field = {(name, id(value)): text for name, value, text in kept}
-        self._by_id = {id(value): text for name, value, text in kept if name not in self._regional}
+        del self._recorded[: -self._window]
+        for texts in self._by_field.values():
+            texts.clear()
+        for texts, key, text, _ in self._recorded:
+            texts[key] = text
+        self._by_id = {key: text for _, key, text, _ in self._recorded if key in self._by_id}
 
     def of_values(self, values: Iterable[Any]) -> list[Any]:
         """Return the text of each float and date that was read, and any other value itself."""
-        texts = ((v, self._by_id.get(id(v)) if type(v) in _UNSHARED else None) for v in values)
+        text_of = self._by_id.get
         # A float that prints like its text stays a float, so that the writer records no string.
-        return [v if text is None or text == str(v) else text for v, text in texts]
+        return [text if (text := text_of(id(v))) and text != str(v) else v for v in values]
 
     def of_field(self, name: FieldName, value: Any) -> Any:
         """Return the text of a value that was read from the field `name`, or the value itself."""
-        return self._by_field.get((name, id(value)), value)
+        return self._by_field.get(name, {}).get(id(value), value)
 
     def of_row(self, row: dict[Any, Any], *, finds_moved: bool) -> dict[Any, Any]:
         """Return a copy of a row in which each value that was read is replaced by its text."""
-        values = row.values()
-        texts = list(map(self._by_field.get, zip(row, map(id, values)), values))
-        if finds_moved and not _UNSHARED.isdisjoint(map(type, texts)):
-            texts = self.of_values(texts)
-        return dict(zip(row, texts))
+        row = row.copy()
+        for name, texts in self._by_field.items():
+            if name in row and (text := texts.get(id(row[name]))) is not None:
+                row[name] = text
+        if finds_moved and not self._by_id.keys().isdisjoint(map(id, row.values())):
+            return dict(zip(row, self.of_values(row.values())))
+        return row
 
 
 @frozen

@@ -6,6 +6,7 @@ from typing import Any
 from dynamo import passwords
 from mapreduce.api import JOB_INPUTS, Input, Items, Result, Step, inputs_in
 from mapreduce.data.columnar.stream import has_kernels
+from mapreduce.dataset.csv_types.inferred_types import Inferred
 from mapreduce.dataset.plan import table_path
 from mapreduce.dataset.plan.chains import Chain, portion_records
 from mapreduce.dataset.plan.sources import EncodedTables
@@ -60,6 +61,8 @@ def _path(chain: Any, has_tables: bool, small_sides: list[bool]) -> tuple[str, b
         had_tables = are_tables
         if isinstance(operation, FromFile | ToTables | MapTables):  # each item is a table
             are_tables = True
+        elif isinstance(operation, Inferred) and operation.remembered:  # its results are rows
+            are_tables = False
         elif isinstance(operation, LookupJoin):
             are_tables &= not operation.load and small_sides[operation.index]
         else:

@@ -116,7 +116,7 @@ def read_batches(
     if wanted and wanted.as_tables:
         from mapreduce.data.formats.delimited import item_tables  # few jobs need it
 
-        wanted = wanted._replace(parses_tables=item_tables.are_worthwhile(whole.slices))
+        wanted = wanted._replace(parses_tables=item_tables.are_worthwhile(whole.slices, wanted))
     fetched = [] if split is whole else sampling.to_fetch(whole, split)
     read_split = Split(tuple(fetched)) if fetched else split
     sources = task.environment.sources()

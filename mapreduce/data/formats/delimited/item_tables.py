@@ -17,7 +17,7 @@ from mapreduce.data.codecs import codec_of
 from mapreduce.data.columnar.stream import has_kernels
 from mapreduce.data.columnar.tables import ItemTable, Same
 from mapreduce.data.formats.contract import TableBatch
-from mapreduce.data.formats.wanted import ItemBatch, Wanted
+from mapreduce.data.formats.wanted import ALL, ItemBatch, Wanted
 from mapreduce.data.locations import file_name
 from mapreduce.data.slices import Slice
 
@@ -35,12 +35,13 @@ COMPRESSION = 4
 """The compression ratio that is assumed when estimating a file's uncompressed size."""
 
 
-def are_worthwhile(slices: Sequence[Slice]) -> bool:
+def are_worthwhile(slices: Sequence[Slice], wanted: Wanted = ALL) -> bool:
     """Return whether the files are large enough for tables, and the libraries are installed.
 
     A task decides once for all its files, because rows are never converted back to tables.
     """
-    return sum(map(_file_bytes, slices)) >= MIN_BYTES * len(slices) and has_libraries()
+    min_bytes = MIN_BYTES * max(len(slices), 4 if wanted.gains_little else 0)
+    return sum(map(_file_bytes, slices)) >= min_bytes and has_libraries()
 
 
 def _file_bytes(part: Slice) -> int:

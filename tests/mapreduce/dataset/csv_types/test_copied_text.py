@@ -8,6 +8,7 @@ import pytest
 
 from mapreduce import Dataset
 from mapreduce.dataset.csv_types import spellings
+from mapreduce.dataset.csv_types.inferred_types import Inferred
 from tests.mapreduce.dataset.csv_files import HERE, text_of, write
 
 pytestmark = pytest.mark.usefixtures("in_empty_folder")
@@ -314,3 +315,25 @@ def test_rows_without_a_header_are_joined_as_typed_pairs():
     joined = rows.join(Dataset.from_items([(1, 2)]))
     joined.map_values(lambda both: both[0] * both[1]).write("out.csv", **HERE)
     assert text_of("out.csv") == ["1,19.0"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("output", ["out.csv", "out.tsv"])
+def test_field_whose_text_is_usual_in_only_some_tables_keeps_each_text(both_paths, output):
+    lines = ["7,2024-05-13,1.5", " 7, 2024-05-13,1.50", "7,2024-05-13,NA", "-9,,1.5", "7,,2"]
+    for number, line in enumerate(lines):
+        write(f"in/{number}.csv", f"n,day,price\n{line}\n")
+    Dataset.read("in", nulls={"n": ["-9"]}).map(dict).write(output, **HERE)
+    assert [line.replace("\t", ",") for line in text_of(output)] == lines
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("rows", "uses_tables"), [(15_000, False), (60_000, True)])
+def test_only_a_large_input_of_a_function_is_parsed_by_arrow(monkeypatch, rows, uses_tables):
+    tables = []
+    of_table = Inferred.of_table
+    monkeypatch.setattr(Inferred, "of_table", lambda *args: tables.append(1) or of_table(*args))
+    write("in.csv", "id,price\n" + "1000,1.10\n" * rows)
+    Dataset.read("in.csv").map(dict).write("out.csv", **HERE)
+    assert set(text_of("out.csv")) == {"1000,1.10"}
+    assert bool(tables) == uses_tables
