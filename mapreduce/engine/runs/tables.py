@@ -198,12 +198,12 @@ def strings_record(spec: JobSpec, parts: Iterable[Part]) -> dict[str, list[int]]
     if plan_version.of(spec.code.pipeline) < 6:
         return {}
     indexes: set[int] = set()
-    copied = spec.copied_numbers
+    copied = set(spec.copied_numbers)  # names, or indexes if the input had no header
     for part in (part for part in parts if part.string_columns):
         header = getattr(formats.writing(spec.output_format), "header", "")
         listed = header.split(",") if header not in ("", "no") else []
         names = dict(enumerate(json.loads(part.schema) if part.schema else listed))
-        indexes.update(at for at in part.string_columns if names.get(at, at) not in copied)
+        indexes.update(n for n in part.string_columns if not copied & {n, names.get(n)})
     return {string_columns.FIELD: sorted(indexes)} if indexes else {}
 
 

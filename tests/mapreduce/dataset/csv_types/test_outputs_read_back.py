@@ -87,6 +87,12 @@ def test_decimal_commas_that_were_copied_as_strings_are_numbers_among_semicolons
     assert values() == [9.5]
 
 
+def test_floats_of_a_file_without_a_header_are_read_back():
+    rows = Dataset.read(write("in.csv", "1,1.234\n2,12.345\n"), format="csv:header=no")
+    rows.write("out", format="tsv:header=id,it", **HERE)
+    assert values() == NUMBERS
+
+
 def test_strings_of_a_job_without_a_header_are_not_read_back_as_floats():
     Job("copy", input_format="tsv", output_format="tsv:keys=no").run(
         write("in.tsv", "1\t1.234\n2\t12.345\n"), output="out", **HERE
