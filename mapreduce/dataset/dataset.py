@@ -35,8 +35,8 @@ from mapreduce.dataset.base.fields import function_of, names_in
 from mapreduce.dataset.base.operations import Operation, label_of
 from mapreduce.dataset.base.retries import ErrorPolicy, OnError, RetryOn, error_policy
 from mapreduce.dataset.computable import Computable, On, T_co, merge_options
-from mapreduce.dataset.csv_types import declared_types, missing_values
-from mapreduce.dataset.csv_types.declared_types import Schema
+from mapreduce.dataset.csv_types import missing_values
+from mapreduce.dataset.csv_types.source_types import Schema, Types
 from mapreduce.dataset.options import ActionOptions, AsyncNeeds, ResourceNeeds
 from mapreduce.dataset.plan import layout, sources
 from mapreduce.dataset.plan.nodes import (
@@ -132,7 +132,7 @@ class Dataset(Computable[T_co]):
     def read(
         *paths: str | os.PathLike[str] | Result,
         format: str | None = None,
-        types: declared_types.Types | Schema | None = None,
+        types: Types | Schema | None = None,
         infer_types: bool | None = None,
         nulls: Collection[str] | Mapping[Any, Collection[str]] | None = None,
         on_error: Literal["fail", "reject"] = "fail",
@@ -202,7 +202,11 @@ class Dataset(Computable[T_co]):
         selected = rows.of_columns(columns)
         names = selected[0].names if selected else ()
         missing = missing_values.checked(nulls)
-        typed = [] if types is None else [declared_types.typed(types, missing, rejects, names)]
+        typed = []
+        if types is not None:
+            from mapreduce.dataset.csv_types import declared_types  # only CSV files need it
+
+            typed.append(declared_types.typed(types, missing, rejects, names))
         if infer_types is False:
             missing.check_applies_to(typed[0].types if typed else ())
         chosen = () if partitions is None else hive.partitions_of(partitions)

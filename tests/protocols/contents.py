@@ -174,6 +174,7 @@ IN_NO_PROTOCOL = {
         mapreduce.engine.usercode.executables.fields mapreduce.data.outputs.keys_commit._Frame""",
     "they travel between the processes of one installation": """
         mapreduce.executor.messages mapreduce.executor.templates.messages
+        mapreduce.engine.usercode.kept
         mapreduce.engine.processes.worker_limits dynamo.cli.cluster.survey""",
     "they are in local files, which every later release must be able to read": """
         dynamo.backup.format dynamo.backup.lock dynamo.disk.ledger dynamo.keyfiles

@@ -91,6 +91,8 @@ class Operation:
     completes_join: ClassVar[bool] = False
     """True if the operation turns a join's internal pairs into the items that the user sees."""
     uses_sql: ClassVar[bool] = False
+    has_csv_types: ClassVar[bool] = False
+    """True if the operation converts CSV fields, or restores their text."""
     csv_refusal: str = ""
     """For a reading operation, why no types were inferred. Its task must not read a CSV file."""
 
@@ -101,6 +103,11 @@ class Operation:
     @property
     def may_change(self) -> bool:
         """Whether items are passed to a user's function, which might mutate them."""
+        return False
+
+    @property
+    def rejects_records(self) -> bool:
+        """Whether the operation is part of reading, and leaves out invalid records."""
         return False
 
     @property

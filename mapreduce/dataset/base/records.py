@@ -68,6 +68,7 @@ class Listed(Values):
 class RejectInvalid(KeepsRows):
     """Rejects the lines that a format with invalid=bytes could not read."""
 
+    rejects_records = True
     on_tables = OnTables.PASSES
 
     def wanted(self, following: Wanted) -> Wanted:

@@ -24,8 +24,6 @@ Arrow costs 0.2 ms per column of each table, and wide tables have few rows.
 MAX_SHAPES = 64
 """For how many different lists of fields a task keeps the converters."""
 
-FieldName = str | int
-"""The name of a field, or its index in a file without a header."""
 Converter = Callable[[Any], Any]
 """A function that converts one value of a field."""
 
@@ -91,6 +89,11 @@ class Conversion(Operation):
     """The `columns` argument of `read`. If it is set, items of any kind become rows."""
     input_format: str = ""
     """If set, only the files that this format reads as CSV or TSV are converted."""
+    has_csv_types = True
+
+    @property
+    def rejects_records(self) -> bool:
+        return self.rejects
 
     def declarations(self, row: Any) -> list[Declaration]:
         """Return the fields to convert in a row."""

@@ -9,8 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
 from dynamo.store import Store
-from mapreduce.data.codecs import archive_of
-from mapreduce.data.formats import Batch, ReadFormat, TableBatch, string_columns
+from mapreduce.data.formats import Batch, TableBatch, string_columns
 from mapreduce.data.formats.delimited import item_tables
 from mapreduce.data.formats.delimited.rows import ReadRows, is_named_like_output
 from mapreduce.data.formats.ranges import Lookahead
@@ -18,10 +17,10 @@ from mapreduce.data.formats.wanted import ItemBatch, Wanted
 from mapreduce.data.inputs.partition_records import OutputSearch
 from mapreduce.data.inputs.publishing import between_commits
 from mapreduce.data.inputs.reader import files_of, open_reader
-from mapreduce.data.locations import file_name
 from mapreduce.data.slices import Reader, Slice
-from mapreduce.dataset.csv_types.conversion import FieldName
+from mapreduce.dataset.csv_types.listings import ListedFile, may_contain_csv
 from mapreduce.dataset.csv_types.sampled import Written
+from mapreduce.dataset.csv_types.source_types import FieldName
 from mapreduce.errors import BadRecord
 
 SAMPLE_BYTES = 16 << 20
@@ -35,14 +34,6 @@ MAX_OTHER_BYTES = 256 << 10
 """The sample of an archive ends after this many members in other formats, or at one this large."""
 EXTRA_BYTES = 4 << 10
 """The size of the blocks in which the last sampled row of a file is completed."""
-
-
-class ListedFile(NamedTuple):
-    """A whole input file, with the format of its input and the search for that input's outputs."""
-
-    part: Slice
-    input_format: ReadFormat
-    outputs: OutputSearch
 
 
 class SampledRows(NamedTuple):
@@ -110,12 +101,6 @@ def _is_large(member: Slice, reader: Reader) -> bool:
     """Return whether an archive's member is data in another format, rather than a description."""
     sizes = itertools.accumulate(map(len, reader.read(member, 0, MAX_OTHER_BYTES + 1)))
     return any(size_bytes > MAX_OTHER_BYTES for size_bytes in sizes)
-
-
-def may_contain_csv(path: str, input_format: ReadFormat) -> bool:
-    """Return whether a file is read as CSV or TSV, or is an archive."""
-    is_csv = isinstance(input_format.of_file(path), ReadRows)
-    return is_csv or archive_of(file_name(path)) is not None
 
 
 def _spread(files: list[ListedFile]) -> list[ListedFile]:

@@ -12,10 +12,10 @@ from collections import defaultdict
 from collections.abc import Mapping
 
 from mapreduce.dataset.csv_types import readings
-from mapreduce.dataset.csv_types.conversion import FieldName
 from mapreduce.dataset.csv_types.missing_values import MissingValues
 from mapreduce.dataset.csv_types.notations import DECIMAL_COMMA, DECIMAL_POINT, PLAIN, Notation
 from mapreduce.dataset.csv_types.sampled import FieldValues
+from mapreduce.dataset.csv_types.source_types import FieldName
 
 
 class DecimalMarks:

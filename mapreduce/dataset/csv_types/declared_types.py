@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from datetime import date, datetime, time
 from decimal import Decimal, InvalidOperation
-from typing import Any, Protocol, TypeGuard
+from typing import Any, TypeGuard
 
 from mapreduce.api import Context
 from mapreduce.columns.exact_columns import NO_TYPE, OTHERS, Columns
@@ -18,13 +18,11 @@ from mapreduce.dataset.csv_types import notations, remedies
 from mapreduce.dataset.csv_types.conversion import MAX_COLUMNS, Conversion, Declaration
 from mapreduce.dataset.csv_types.missing_values import ByField, MissingValues
 from mapreduce.dataset.csv_types.notations import THOUSANDS
+from mapreduce.dataset.csv_types.source_types import ReadOptions, Schema, Types
 from mapreduce.dataset.csv_types.strict_types import FLOAT
 from mapreduce.dataset.csv_types.unsampled_types import UnsampledTypes
 from mapreduce.errors import JobError
 from mapreduce.values.frozen import frozen
-
-Types = Mapping[Any, Callable[[str], Any]]
-"""Maps a field's name, or its index in headerless rows, to a type or a parsing function."""
 
 MAX_ADVISED_TYPES = 12
 """How many of the user's types the remedy in an error message repeats."""
@@ -200,16 +198,6 @@ def _source_of(kind: Any) -> str:
 # Arrow schemas as `types=` -----------------------------------------------------------------------
 
 
-class Schema(Protocol):
-    """A `pyarrow.Schema`. That class can't be named, because pyarrow is optional."""
-
-    @property
-    def names(self) -> list[str]: ...
-
-    @property
-    def types(self) -> list[Any]: ...
-
-
 def is_schema(types: object) -> TypeGuard[Schema]:
     return isinstance(types, getattr(sys.modules.get("pyarrow"), "Schema", ()))
 
@@ -239,3 +227,8 @@ def python_type(name: object, kind: Any) -> Any:
         f"types can't convert strings to {kind}, the type of the field {name!r}: pass a dict that "
         "leaves this field out, or that has a function for it"
     )
+
+
+def declared_for(source: ReadOptions) -> Typed:
+    """Return a source's operation for `types=`, which names no field if that was left out."""
+    return next((op for op in source.conversions if isinstance(op, Typed)), Typed({}))

@@ -18,14 +18,13 @@ from mapreduce.dataset.csv_types import (
     source_types,
     strict_types,
 )
-from mapreduce.dataset.csv_types.conversion import FieldName
 from mapreduce.dataset.csv_types.decimal_marks import DecimalMarks
 from mapreduce.dataset.csv_types.declared_types import DATE_TYPES, NUMBER_TYPES, Typed
 from mapreduce.dataset.csv_types.missing_values import MissingValues
 from mapreduce.dataset.csv_types.readings import Reading, Unclear
 from mapreduce.dataset.csv_types.remedies import Formula
 from mapreduce.dataset.csv_types.sampled import FieldValues
-from mapreduce.dataset.csv_types.source_types import FieldType
+from mapreduce.dataset.csv_types.source_types import FieldName, FieldType
 from mapreduce.errors import JobError
 
 MAX_DATES = 10_000

@@ -1,7 +1,7 @@
 """The declarations of the CSV fields whose types the client has inferred."""
 
 import functools
-from collections.abc import Callable, Hashable, Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -12,12 +12,13 @@ from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.wanted import ALL, Wanted
-from mapreduce.dataset.base.operations import Items, OnTables, TypesAround
+from mapreduce.dataset.base.operations import Items, OnTables, Operation, TypesAround
 from mapreduce.dataset.csv_types import notations, remedies, strict_types
-from mapreduce.dataset.csv_types.conversion import Conversion, Converter, Declaration, FieldName
-from mapreduce.dataset.csv_types.missing_values import ByField, MissingValues
-from mapreduce.dataset.csv_types.spellings import Spellings, unless_marked
-from mapreduce.dataset.csv_types.strict_types import BY_NAME, FIRST_NULLS, FLOAT, UNKNOWN
+from mapreduce.dataset.csv_types.conversion import Conversion, Converter, Declaration
+from mapreduce.dataset.csv_types.missing_values import FIRST_NULLS, ByField, MissingValues
+from mapreduce.dataset.csv_types.source_types import FieldName
+from mapreduce.dataset.csv_types.spellings import Respell, Spellings, unless_marked
+from mapreduce.dataset.csv_types.strict_types import BY_NAME, FLOAT, UNKNOWN
 from mapreduce.errors import JobError
 from mapreduce.values.frozen import frozen
 
@@ -209,3 +210,21 @@ def respelled_folder(name: FieldName, type_name: str, change: str, entries: str)
         f"so {change}: give read types={{{entries}{name!r}: str}} to keep the spelling, or "
         f"types={{{entries}{name!r}: {BY_NAME[type_name].source}}} to change it"
     )
+
+
+def for_task(operations: Sequence[Operation], used: Wanted) -> list[Operation]:
+    """Give a task's `Inferred` operations the `used` fields, and the `Spellings` to fill."""
+    spellings = None
+    for respell in (operation for operation in operations if isinstance(operation, Respell)):
+        field_count = sum(len(op.remembered) for op in operations if isinstance(op, Inferred))
+        reads_ahead = any(operation.holds or operation.reads_ahead for operation in operations)
+        spellings = Spellings(field_count, dict(respell.notations), reads_ahead=reads_ahead)
+
+    def connected(operation: Operation) -> Operation:
+        if isinstance(operation, Inferred):
+            return replace(operation, used=ALL if operation.is_late else used, spellings=spellings)
+        return (
+            replace(operation, spellings=spellings) if isinstance(operation, Respell) else operation
+        )
+
+    return list(map(connected, operations))

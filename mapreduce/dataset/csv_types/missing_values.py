@@ -1,13 +1,21 @@
 """The `nulls` argument of `Dataset.read`: the strings that stand for a missing value."""
 
+import itertools
 from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple
 
 from mapreduce.data.formats.contract import shown
-from mapreduce.dataset.csv_types.strict_types import DEFAULT_NULLS, FIRST_NULLS
 from mapreduce.engine.plan import plan_version
 from mapreduce.errors import JobError
 
+FIRST_NULLS = ("N/A", "NA", "NULL", "NaN", "null")
+"""The `DEFAULT_NULLS` of the jobs that were stored with a plan version below 5."""
+DEFAULT_NULLS = tuple(
+    "".join(letters)
+    for mark in ("#N/A", "N/A", "NA", "NAN", "NULL")
+    for letters in itertools.product(*(sorted({letter, letter.lower()}) for letter in mark))
+)
+"""The strings that mean a missing value, except in a string field, where NA may be Namibia."""
 ByField = tuple[tuple[Any, tuple[str, ...]], ...]
 """Pairs of a field and the strings that stand for None in that field."""
 

@@ -4,16 +4,18 @@ The types travel as JSON, because the tasks of a job file compile the pipeline a
 """
 
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from typing import Any, Protocol
 
 import msgspec
 
 from mapreduce.dataset.base.operations import Operation
-from mapreduce.dataset.csv_types import strict_types
-from mapreduce.dataset.csv_types.conversion import FieldName
-from mapreduce.dataset.csv_types.declared_types import Typed
-from mapreduce.dataset.csv_types.inferred_types import Inferred
 from mapreduce.dataset.csv_types.missing_values import MissingValues
+
+FieldName = str | int
+"""The name of a field, or its index in a file without a header."""
+Types = Mapping[Any, Callable[[str], Any]]
+"""Maps a field's name, or its index in headerless rows, to a type or a parsing function."""
 
 DECLARED = "declared"
 """The kind of a field that `types=` names and the sample contains, so it is not misspelled."""
@@ -21,6 +23,17 @@ PARTITION = "partition"
 """The kind of a partition column that keeps the type that its reader gives it."""
 STRING = "string"
 UNCLEAR_NUMBERS, UNCLEAR_DATES = "unclear numbers", "unclear dates"
+_NOT_CONVERTED = DECLARED, PARTITION, STRING, UNCLEAR_NUMBERS, UNCLEAR_DATES, "unsampled"
+
+
+class Schema(Protocol):
+    """A `pyarrow.Schema`. That class can't be named, because pyarrow is optional."""
+
+    @property
+    def names(self) -> list[str]: ...
+
+    @property
+    def types(self) -> list[Any]: ...
 
 
 @dataclasses.dataclass(frozen=True, eq=False, repr=False, kw_only=True)
@@ -32,11 +45,6 @@ class ReadOptions:
     infer_types: bool | None = None
     """None means that the user has left the argument out."""
     nulls: MissingValues = dataclasses.field(default_factory=MissingValues)
-
-    @property
-    def declared(self) -> Typed:
-        """The operation for `types=`, which names no field if the argument is left out."""
-        return next((op for op in self.conversions if isinstance(op, Typed)), Typed({}))
 
 
 class FieldType(msgspec.Struct, frozen=True, array_like=True):
@@ -62,7 +70,7 @@ class FieldType(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def is_converted(self) -> bool:
-        return self.kind in strict_types.BY_NAME
+        return self.kind not in _NOT_CONVERTED
 
 
 class SourceTypes(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -90,53 +98,3 @@ def decode(encoded: str) -> dict[int, SourceTypes]:
         for number, types in stored.items()
         if types is not None
     }
-
-
-def conversions(
-    source: ReadOptions, types: SourceTypes, input_format: str
-) -> tuple[Operation, ...]:
-    """Return the source's conversions, together with those that follow from `types`."""
-    is_default = source.infer_types is None
-    converted = {field.name: field for field in types.fields if field.is_converted}
-    inferred = dataclasses.replace(
-        late_conversion(source, converted),
-        declared=(*source.declared.types, *(f.name for f in types.fields if f.kind == PARTITION)),
-        input_format=input_format,
-        field_nulls=source.nulls.by_field,
-        is_default=is_default,
-        is_late=False,
-        in_folders=types.in_folders,
-    )
-    has_work = converted or source.nulls.by_field or not is_default
-    others = [inferred] if has_work else []
-    match source.conversions:
-        case [Typed() as typed, *rest]:
-            # Declared fields have the same missing values as inferred fields. They are converted
-            # first, so that a rejected row is kept as it was read.
-            declared = [field for field in types.fields if field.kind == DECLARED]
-            typed = dataclasses.replace(
-                typed.with_inferred_nulls(source.nulls, in_strings=not is_default),
-                optional=() if typed.rejects else tuple(field.name for field in declared),
-                notations=tuple((f.name, f.notation) for f in declared if f.notation),
-                placeholders=tuple((f.name, f.placeholder) for f in declared if f.placeholder),
-            )
-            return typed, *others, *rest
-    return *others, *source.conversions
-
-
-def late_conversion(source: ReadOptions, fields: Mapping[FieldName, FieldType]) -> Inferred:
-    """Return the operation that converts `fields` in a later task, by their new names."""
-    nulls = dict(source.nulls.by_field)
-    return Inferred(
-        {name: field.kind for name, field in fields.items()},
-        declared=(),
-        nulls=source.nulls.listed,
-        input_format="",
-        default_nulls=source.nulls.defaults,
-        field_nulls=tuple((name, nulls[f.name]) for name, f in fields.items() if f.name in nulls),
-        notations=tuple((name, f.notation) for name, f in fields.items() if f.notation),
-        is_default=True,
-        is_late=True,
-        entries=source.declared.entries(),
-        placeholders=tuple((name, f.placeholder) for name, f in fields.items() if f.placeholder),
-    )

@@ -17,8 +17,9 @@ from mapreduce.api import Context
 from mapreduce.columns.exact_columns import NO_TYPE, UNREAD, Columns
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.base.operations import Items, KeepsRows
-from mapreduce.dataset.csv_types.conversion import Converter, FieldName
+from mapreduce.dataset.csv_types.conversion import Converter
 from mapreduce.dataset.csv_types.notations import BY_NAME, Notation, spelled
+from mapreduce.dataset.csv_types.source_types import FieldName
 from mapreduce.values.frozen import frozen
 
 ROWS = 1 << 14
@@ -113,6 +114,7 @@ class Respell(KeepsRows):
     """The fields with regional dates, each with the character between a date's parts."""
     is_converted_again: bool = False
     """True if a later task converts the text. A moved or computed value must then stay a value."""
+    has_csv_types = True
 
     @functools.cached_property
     def _regional(self) -> list[tuple[FieldName, Notation, str]]:

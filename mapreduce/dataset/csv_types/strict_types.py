@@ -5,7 +5,6 @@ the type: `01234` may be a postal code, and `+4930` a phone number. The same par
 from the sample and convert the values in tasks.
 """
 
-import itertools
 import math
 import re
 from collections.abc import Callable
@@ -16,14 +15,6 @@ from mapreduce.columns.exact_columns import NO_TYPE
 from mapreduce.columns.placeholders import ANY_DATETIME
 from mapreduce.dataset.csv_types.notations import NO_THOUSANDS
 
-FIRST_NULLS = ("N/A", "NA", "NULL", "NaN", "null")
-"""The `DEFAULT_NULLS` of the jobs that were stored with a plan version below 5."""
-DEFAULT_NULLS = tuple(
-    "".join(letters)
-    for mark in ("#N/A", "N/A", "NA", "NAN", "NULL")
-    for letters in itertools.product(*(sorted({letter, letter.lower()}) for letter in mark))
-)
-"""The strings that mean a missing value, except in a string field, where NA may be Namibia."""
 MAX_EXACT_FLOAT = 2**53
 """A float can hold every integer up to this one."""
 

@@ -3,7 +3,6 @@
 import functools
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import replace
 from typing import Any, cast
 
 from mapreduce.api import Context, Step, TaskObject, inputs_in
@@ -11,10 +10,7 @@ from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.formats.wanted import ALL, ONLY_NAMES, Wanted
 from mapreduce.dataset.base.fields import names_in
 from mapreduce.dataset.base.operations import Aliasing, Items, MakesKeys, Operation, TypesAround
-from mapreduce.dataset.base.records import Pairs, RejectInvalid, Values
-from mapreduce.dataset.csv_types.declared_types import Typed
-from mapreduce.dataset.csv_types.inferred_types import Inferred
-from mapreduce.dataset.csv_types.spellings import Respell, Spellings
+from mapreduce.dataset.base.records import Pairs, Values
 from mapreduce.dataset.plan import call_stack, column_flow, refused_draws, table_path
 from mapreduce.dataset.plan.function_seeds import FunctionSeeds, first_name
 from mapreduce.dataset.shuffles import key_kinds
@@ -101,8 +97,8 @@ class _Method(OwnMethod):
         self.converted = {
             name
             for operation in chain.operations
-            if isinstance(operation, Typed | Inferred)
-            for name in operation.types
+            if operation.has_csv_types
+            for name in getattr(operation, "types", ())
             if isinstance(name, str)
         }
         self.csv_refusal = next((first.csv_refusal for first in chain.operations), "")
@@ -128,7 +124,11 @@ class _Method(OwnMethod):
         context = self._task.context
         types = context._engine.input_types
         aliasing = Aliasing.NONE
-        operations = _for_task(self.__self__.operations, self.wanted)
+        operations: Sequence[Operation] = self.__self__.operations
+        if any(operation.has_csv_types for operation in operations):
+            from mapreduce.dataset.csv_types import inferred_types  # only CSV files need it
+
+            operations = inferred_types.for_task(operations, self.wanted)
         searches: Mapping[int, Any] = {}
         if any(operation.uses_sql for operation in operations):
             from mapreduce.dataset.plan import filtered_fields  # only SQL needs it
@@ -138,7 +138,7 @@ class _Method(OwnMethod):
         wanted_after = self.__self__.wanted_after
         knows_input = any(first.reads_files for first in operations[:1])
         current.set_input_known(knows_input)
-        if any(map(_rejects_records, operations)):
+        if any(operation.rejects_records for operation in operations):
             context._engine.reader_drops = 0
         split_at = 0
         if self.__self__.feeds_split:
@@ -287,28 +287,6 @@ def _run(
     if isinstance(operation, ToRows) and table_path.begins_tables(operations, at):
         return operation.in_tables(items, context)
     return seeds.run(operation, items, types, context)
-
-
-def _for_task(operations: Sequence[Operation], used: Wanted) -> list[Operation]:
-    """Give a task's `Inferred` operations the `used` fields, and the `Spellings` to fill."""
-    spellings = None
-    for respell in (operation for operation in operations if isinstance(operation, Respell)):
-        field_count = sum(len(op.remembered) for op in operations if isinstance(op, Inferred))
-        reads_ahead = any(operation.holds or operation.reads_ahead for operation in operations)
-        spellings = Spellings(field_count, dict(respell.notations), reads_ahead=reads_ahead)
-
-    def connected(operation: Operation) -> Operation:
-        if isinstance(operation, Inferred):
-            return replace(operation, used=ALL if operation.is_late else used, spellings=spellings)
-        return (
-            replace(operation, spellings=spellings) if isinstance(operation, Respell) else operation
-        )
-
-    return list(map(connected, operations))
-
-
-def _rejects_records(operation: Operation) -> bool:
-    return operation.rejects if isinstance(operation, Typed) else type(operation) is RejectInvalid
 
 
 def _mixes_files(operation: Operation) -> bool:

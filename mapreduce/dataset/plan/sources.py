@@ -38,7 +38,6 @@ from mapreduce.dataset.base.records import (
     UnpackStored,
     Values,
 )
-from mapreduce.dataset.csv_types import source_types
 from mapreduce.dataset.csv_types.source_types import SourceTypes
 from mapreduce.dataset.plan.nodes import Node, Source
 from mapreduce.dataset.verbs import sql_verbs
@@ -124,7 +123,9 @@ def conversions_of(
     """Return the operations that follow the reader of an input."""
     conversions = source.conversions
     if types is not None and not types.refusal and input_.format:
-        conversions = source_types.conversions(source, types, input_.format)
+        from mapreduce.dataset.csv_types import source_conversions  # only CSV files need it
+
+        conversions = source_conversions.conversions(source, types, input_.format)
     if types is not None and types.widened:
         casts = {name: '"{}"::bigint'.format(name.replace('"', '""')) for name in types.widened}
         conversions = sql_verbs.adding(casts, None), *conversions

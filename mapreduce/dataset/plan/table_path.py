@@ -19,8 +19,6 @@ import itertools
 from collections.abc import Sequence
 
 from mapreduce.dataset.base.operations import OnTables, Operation
-from mapreduce.dataset.base.records import RejectInvalid
-from mapreduce.dataset.csv_types.declared_types import Typed
 from mapreduce.dataset.verbs.batches import MapTables, ToRows
 from mapreduce.dataset.verbs.conditions import Where
 
@@ -31,7 +29,7 @@ def keeps_tables(operation: Operation) -> bool:
 
 def is_pure_kernel(operation: Operation) -> bool:
     """Return whether an operation runs on tables, without user code, rejects or randomness."""
-    if isinstance(operation, RejectInvalid) or (isinstance(operation, Typed) and operation.rejects):
+    if operation.rejects_records:
         return False
     if isinstance(operation, Where):  # a pyarrow expression may call `random` or a user's function
         return False
@@ -41,7 +39,7 @@ def is_pure_kernel(operation: Operation) -> bool:
 
 def gains_from_tables(operations: Sequence[Operation]) -> bool:
     """Return whether it pays to feed tables, rather than rows, into these operations."""
-    rejects = any(isinstance(operation, Typed) and operation.rejects for operation in operations)
+    rejects = any(operation.has_csv_types and operation.rejects_records for operation in operations)
     if rejects and any(operation.stops_early for operation in operations):
         return False  # a table would also reject rows beyond the limit
     on_tables = itertools.takewhile(keeps_tables, operations)

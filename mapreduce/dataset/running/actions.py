@@ -14,18 +14,8 @@ from mapreduce.data.locations import KEYS
 from mapreduce.dataset.base import records
 from mapreduce.dataset.base.arguments import check_choice
 from mapreduce.dataset.base.operations import Operation
-from mapreduce.dataset.csv_types.planning import copied_text, inference, type_guards
-from mapreduce.dataset.csv_types.planning.lineage import Lineage
-from mapreduce.dataset.plan import (
-    chains,
-    compiler,
-    explanation,
-    filtered_joins,
-    layout,
-    pruning,
-    sizes,
-    sources,
-)
+from mapreduce.dataset.csv_types.planning import inference
+from mapreduce.dataset.plan import chains, compiler, filtered_joins, layout, pruning, sizes, sources
 from mapreduce.dataset.plan.nodes import Node, Source, in_order
 from mapreduce.dataset.running import results
 from mapreduce.dataset.verbs import writers
@@ -83,7 +73,6 @@ def job_of(
     if partition_by:
         options["partition_by"] = partition_by
     is_partitioned = bool(partition_by)
-    guarded = type_guards.guarded(last, inferred, partition_by)
     if output_format is None:
         output_format = "text" if output.startswith(KEYS) else by_ending.format_for(output)
         if is_partitioned and output_format == "text":
@@ -101,10 +90,15 @@ def job_of(
         writer, written = writers.writer_for(output_format, output, is_partitioned)
 
     delimiter = writers.delimiter_of(written)
-    to_write = copied_text.converting_late(guarded) if delimiter else guarded.last
-    lineage = guarded.lineages.get(guarded.last, Lineage())
-    if delimiter:
-        to_write = type_guards.with_copy_check(to_write, lineage, delimiter)
+    guarded, to_write, lineage, types = last, last, None, inferred
+    if delimiter or inference.has_fields(last, inferred):
+        from mapreduce.dataset.csv_types.planning import copied_text, type_guards  # slow to import
+
+        checked = type_guards.guarded(last, inferred, partition_by)
+        guarded, lineage, types = checked.last, checked.lineage, dict(checked.types)
+        to_write = copied_text.converting_late(checked) if delimiter else guarded
+        if delimiter:
+            to_write = type_guards.with_copy_check(to_write, lineage, delimiter)
 
     def steps_to(node: Node, end: Operation, makes_files: bool) -> list[Step]:
         name = options["input_format"]
@@ -115,13 +109,13 @@ def job_of(
             name,
             small_sides,
             times,
-            inferred_types=guarded.types,
+            inferred_types=types,
             makes_files=makes_files,
             takes_paths=takes_paths,
             job_has_scan=job_has_scan,
             key_sides=key_sides,
         )
-        if delimiter and not isinstance(end, records.Pack):
+        if lineage and delimiter and not isinstance(end, records.Pack):
             copied_text.keep(steps, last, lineage, inferred.values(), delimiter, partition_by)
         # Don't prune columns with reuse: editing a late operation would invalidate earlier tasks.
         if not any(map(options.get, _OF_REUSE)):
@@ -131,7 +125,7 @@ def job_of(
         return rewrite(steps)
 
     def for_objects() -> list[Step]:
-        return steps_to(guarded.last, records.Pack(is_result=True), makes_files=False)
+        return steps_to(guarded, records.Pack(is_result=True), makes_files=False)
 
     steps = steps_to(*files.applied(to_write, writer, written), makes_files)
     has_objects = isinstance(writer, records.Pack)
@@ -266,6 +260,8 @@ def store_of(how: dict[str, Any]) -> Store | None:
 
 def explained(last: Node, options: Options) -> str:
     """Describe the steps that an action would run. This may list the input files."""
+    from mapreduce.dataset.plan import explanation  # few programs need it
+
     job, how = prepared(last, options, "", WITH_TABLES)
     with url_variables_of(options):
         return explanation.explain(job, lambda src: sources.has_tables(src, lambda: store_of(how)))

@@ -3,7 +3,6 @@
 from pathlib import Path
 
 from mapreduce.data.locations import KEYS, SCANS
-from mapreduce.dataset.csv_types.planning.lineage import Lineage
 from mapreduce.dataset.plan.nodes import Node, Source, after_table_functions, in_order, split_salts
 from mapreduce.dataset.running import actions, earlier_actions, taking
 from mapreduce.engine.plan.notes import LOSS
@@ -65,7 +64,7 @@ def persisted(last: Node, options: actions.Options) -> Source:
         earlier_key_inputs=(*job.earlier_key_inputs, *_key_inputs(last)),
         earlier_split_salts=split_salts(last),
         has_earlier_table_function=last in after_table_functions(last),
-        earlier_lineage=job.lineage if job.lineage != Lineage() else None,
+        earlier_lineage=job.lineage if job.lineage and not job.lineage.is_empty else None,
     )
 
 

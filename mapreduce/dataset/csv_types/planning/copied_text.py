@@ -13,14 +13,13 @@ from typing import Literal
 from mapreduce.api import Step
 from mapreduce.data.formats.wanted import ONLY_NAMES, Wanted
 from mapreduce.dataset.base.operations import Call, Operation
-from mapreduce.dataset.csv_types import source_types
-from mapreduce.dataset.csv_types.conversion import FieldName
+from mapreduce.dataset.csv_types import source_conversions
 from mapreduce.dataset.csv_types.copied_numbers import CheckCopies
 from mapreduce.dataset.csv_types.inferred_types import Inferred
 from mapreduce.dataset.csv_types.notations import DECIMAL_COMMA
 from mapreduce.dataset.csv_types.planning.lineage import Lineage
 from mapreduce.dataset.csv_types.planning.type_guards import Guarded
-from mapreduce.dataset.csv_types.source_types import FieldType, SourceTypes
+from mapreduce.dataset.csv_types.source_types import FieldName, FieldType, SourceTypes
 from mapreduce.dataset.csv_types.spellings import MarkOwnStrings, Respell
 from mapreduce.dataset.plan import pruning
 from mapreduce.dataset.plan.chains import Chain
@@ -113,7 +112,7 @@ def _late_conversions(
                 continue  # `keep` knows the regional fields only by the names in their files
             if is_default and kind.is_converted and kind.name not in types[source].in_folders:
                 fields[source][name] = kind
-    return tuple(source_types.late_conversion(*entry) for entry in fields.items())
+    return tuple(source_conversions.late_conversion(*entry) for entry in fields.items())
 
 
 def keep(

@@ -9,9 +9,8 @@ CSV file, and the job reports a missing input best. A task that does meet such a
 With `reuse`, cached results remain valid when a file is added, unless that file changes the types.
 """
 
-from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 
 import msgspec
 
@@ -19,24 +18,16 @@ from dynamo.errors import DynamoError
 from dynamo.store import MemoryStore, Store
 from mapreduce.api import JOB_INPUTS, Input, Items, Origin, Result
 from mapreduce.data import formats, inputs
-from mapreduce.data.formats import by_ending, hive
-from mapreduce.data.formats.delimited.rows import ReadRows
-from mapreduce.data.inputs import Slice
+from mapreduce.data.formats import by_ending
 from mapreduce.data.inputs.mixed_formats import files_to_read
 from mapreduce.data.inputs.partition_records import OutputSearch
 from mapreduce.data.inputs.reader import Sources
 from mapreduce.data.locations import is_scan, source_of
-from mapreduce.dataset.base.fields import near_miss
-from mapreduce.dataset.csv_types import csv_sample, field_choices, source_types
-from mapreduce.dataset.csv_types.conversion import FieldName
-from mapreduce.dataset.csv_types.csv_sample import ListedFile
-from mapreduce.dataset.csv_types.decimal_marks import DecimalMarks
-from mapreduce.dataset.csv_types.declared_types import NUMBER_TYPES
-from mapreduce.dataset.csv_types.sampled import FieldValues
-from mapreduce.dataset.csv_types.source_types import PARTITION, FieldType, SourceTypes
+from mapreduce.dataset.csv_types import source_types
+from mapreduce.dataset.csv_types.listings import ListedFile, Listing, may_contain_csv
+from mapreduce.dataset.csv_types.source_types import SourceTypes
 from mapreduce.dataset.plan import sources
 from mapreduce.dataset.plan.nodes import Node, Source, in_order, operations_of
-from mapreduce.dataset.verbs.rows import SelectOrNone
 from mapreduce.dataset.verbs.sql_verbs import UsesSql
 from mapreduce.engine.plan import plan_version
 from mapreduce.errors import JobError
@@ -82,6 +73,12 @@ def decode(last: Node, input_format: str, encoded: str) -> dict[Source, SourceTy
     return {inferring[number]: types for number, types in source_types.decode(encoded).items()}
 
 
+def has_fields(last: Node, types: Mapping[Source, SourceTypes]) -> bool:
+    """Return whether a pipeline has sampled CSV fields, possibly from before a `persist`."""
+    has_samples = any(not of_source.refusal for of_source in types.values())
+    return has_samples or any(isinstance(n, Source) and n.earlier_lineage for n in in_order(last))
+
+
 def reads_pipes(last: Node) -> bool:
     """Return whether a pipeline has an input that must be copied before it can be sampled."""
     origins = (path for node in in_order(last) if isinstance(node, Source) for path in node.origins)
@@ -115,96 +112,26 @@ def _csv_inputs(source: Source, input_format: str, job_inputs: Sequence[Origin])
 
 
 def _infer_source(source: Source, job_inputs: Sequence[Input], store: Store | None) -> SourceTypes:
-    sample = _Sample()
+    sample = None
     try:
-        sample.read(job_inputs, store)
+        listings = [_list_files(job_input, store) for job_input in job_inputs]
+        if any(listings):
+            from mapreduce.dataset.csv_types.planning.sampling import Sample  # slow to import
+
+            sample = Sample()
+            sample.read(listings, store)
     except (DynamoError, OSError) as error:
         return SourceTypes(refusal=f"the program could not sample the input: {error}")
-    if not sample.in_files:
-        return SourceTypes(refusal=_NO_ROWS)
-    values = sample.in_files
-    for name in sample.in_paths.keys() - sample.recorded if source.infer_types else ():
-        values[name].add(tuple(sample.in_paths[name]))
-    _check_named(source, [*values, *sample.in_paths])
-    # The order is fixed, so that a new file changes the job's fingerprint only by its types.
-    names = sorted(values.keys() | sample.in_paths.keys(), key=str)
-    for operation in source.conversions:
-        if isinstance(operation, SelectOrNone):
-            kept = {*operation.names, *source.declared.types}
-            names = [name for name in names if name in kept]
-    return SourceTypes(tuple(_field_types(source, names, values)), sample.has_other_formats)
+    return sample.types_of(source) if sample and sample.in_files else SourceTypes(refusal=_NO_ROWS)
 
 
-def _field_types(
-    source: Source, names: Sequence[FieldName], values: dict[FieldName, FieldValues]
-) -> Iterator[FieldType]:
-    typed = source.declared.with_inferred_nulls(source.nulls, in_strings=False)
-    not_numbers = {name for name, kind in typed.types.items() if kind not in NUMBER_TYPES}
-    marks = DecimalMarks({n: v for n, v in values.items() if n not in not_numbers}, source.nulls)
-    for name in names:
-        # In rows without a header, `types` may count from the end.
-        key = name - len(values) if isinstance(name, int) and name not in typed.types else name
-        if key in typed.types:
-            sampled = values.get(name, FieldValues())
-            yield field_choices.declared(key, sampled, typed, marks)
-        elif name in values:
-            yield field_choices.inferred(name, values[name], source.nulls, marks)
-        else:
-            yield FieldType(name, PARTITION)
-
-
-def _check_named(source: Source, names: Sequence[FieldName]) -> None:
-    """Raise `JobError` if `nulls` misspells a field, because the entry would have no effect."""
-    for name, _ in source.nulls.by_field:
-        if name not in names and (cause := near_miss(name, names)):
-            raise JobError(f"nulls names the field {name!r}, which the files lack{cause}")
-
-
-@dataclass
-class _Sample:
-    """The sampled values of all fields of a source."""
-
-    in_files: dict[FieldName, FieldValues] = field(default_factory=lambda: defaultdict(FieldValues))
-    in_paths: dict[FieldName, set[object]] = field(default_factory=lambda: defaultdict(set))
-    """The values of the partition columns."""
-    recorded: set[str] = field(default_factory=set)
-    """The partition columns whose types were recorded by the job that wrote them."""
-    has_other_formats: bool = False
-
-    def read(self, job_inputs: Sequence[Input], store: Store | None) -> None:
-        files: list[ListedFile] = []
-        for job_input in job_inputs:
-            input_format = formats.reading(job_input.format or "")
-            all_paths, chosen = _list_files(job_input, store)
-            files += chosen
-            self.has_other_formats |= not chosen
-            self.recorded.update(*(file.part.recorded_columns for file in chosen))
-            for path in all_paths:
-                self._add_path(path, input_format.of_file(path))
-        for rows in csv_sample.sample(files, MemoryStore() if store is None else store):
-            self._add_path(rows.path, rows.file_format)  # an archive has folders too
-            for (name, values), written in zip(rows.columns.items(), rows.written):
-                self.in_files[name].add(values, rows.path, rows.separator)
-                self.in_files[name].written.add(written)
-
-    def _add_path(self, path: str, file_format: formats.ReadFormat) -> None:
-        if not isinstance(file_format, ReadRows):
-            self.has_other_formats = True
-        elif file_format.hive:
-            for name, (value, _) in hive.values(Slice(path, 0, 0)).items():
-                self.in_paths[name].add(value)
-
-
-def _list_files(job_input: Input, store: Store | None) -> tuple[list[str], list[ListedFile]]:
-    """Return the paths in all partitions of an input, and the files that the job will read.
-
-    Both are empty if the input has no CSV or TSV file.
-    """
+def _list_files(job_input: Input, store: Store | None) -> Listing | None:
+    """List an input, or return None if it has no CSV or TSV file."""
     kind, spec = sources.locate(job_input, store)
     # A large table is not listed twice only to find that it has the format that its name says.
     by_name = by_ending.format_of(spec.path.rstrip("/")) if spec.format.startswith("auto") else ""
     if is_scan(spec.path) or by_name.startswith(("parquet", "json")):
-        return [], []
+        return None
     if kind == "local" and pipes.is_pipe(spec.path):
         spec = msgspec.structs.replace(spec, path=pipes.copy_of(spec.path))
     parts = None
@@ -216,10 +143,11 @@ def _list_files(job_input: Input, store: Store | None) -> tuple[list[str], list[
     if parts:
         listing = parts.select(spec.path, listing)
     input_format = formats.reading(spec.format)
-    if not any(csv_sample.may_contain_csv(file.path, input_format) for file in listing):
-        return [], []
+    if not any(may_contain_csv(file.path, input_format) for file in listing):
+        return None
     splits = inputs.plan(kind, [spec], store, split_bytes=1 << 60, listed={spec.path: listing})
     paths = [file.path for file in files_to_read(spec, listing)]
     source = source_of(kind, spec.path)
     outputs = OutputSearch(Sources(store)[source], source, spec.path)
-    return paths, [ListedFile(part, input_format, outputs) for s in splits for part in s.slices]
+    files = [ListedFile(part, input_format, outputs) for split in splits for part in split.slices]
+    return Listing(input_format, paths, files)

@@ -13,6 +13,7 @@ from mapreduce.data.formats.wanted import ALL, ONLY_NAMES, Wanted
 from mapreduce.data.sql.paths import lower
 from mapreduce.dataset.base.fields import Field, names_in
 from mapreduce.dataset.base.operations import Call, KeepsRows, MakesKeys, Operation
+from mapreduce.dataset.csv_types.declared_types import declared_for
 from mapreduce.dataset.csv_types.remedies import OWN_TYPES
 from mapreduce.dataset.csv_types.source_types import FieldType, SourceTypes
 from mapreduce.dataset.plan.nodes import Source
@@ -89,7 +90,7 @@ class Lineage:
 
         columns = {kind.name: column(kind) for kind in types.fields}
         is_only_csv = not (types.refusal or types.has_other_formats)
-        return cls(columns, (), is_only_csv, source.declared.entries())
+        return cls(columns, (), is_only_csv, declared_for(source).entries())
 
     @classmethod
     def merged(cls, lineages: Sequence["Lineage"], *, is_union: bool) -> "Lineage":
@@ -118,6 +119,10 @@ class Lineage:
     def copied_numbers(self) -> tuple[Any, ...]:
         """The fields whose strings can only be the text of converted values."""
         return tuple(name for name, column in self.columns.items() if not column.has_strings)
+
+    @property
+    def is_empty(self) -> bool:
+        return self == Lineage()
 
     def column(self, name: Any) -> Column:
         return self.columns.get(name, Column(computed=self.hidden))

@@ -18,7 +18,9 @@ from mapreduce.dataset.base.fields import Field, names_in
 from mapreduce.dataset.base.operations import Function, MakesKeys, Operation
 from mapreduce.dataset.csv_types import field_choices, remedies
 from mapreduce.dataset.csv_types.copied_numbers import CheckCopies
+from mapreduce.dataset.csv_types.declared_types import declared_for
 from mapreduce.dataset.csv_types.inferred_types import respelled_folder
+from mapreduce.dataset.csv_types.planning import inference
 from mapreduce.dataset.csv_types.planning.lineage import Column, Lineage, Origin, Origins
 from mapreduce.dataset.csv_types.source_types import (
     UNCLEAR_DATES,
@@ -53,18 +55,19 @@ class Guarded(NamedTuple):
     lineages: Mapping[Node, Lineage]
     """The lineage of each node's results. It is empty if the pipeline has no CSV fields."""
 
+    @property
+    def lineage(self) -> Lineage:
+        return self.lineages.get(self.last, Lineage())
+
 
 def guarded(
     last: Node, types: Mapping[Source, SourceTypes], partition_by: Sequence[str]
 ) -> Guarded:
     """Add the checks to a pipeline, or raise `JobError`. Sources remain the same objects."""
-    nodes = in_order(last)
-    has_samples = any(not of_source.refusal for of_source in types.values())
-    has_lineage = any(isinstance(node, Source) and node.earlier_lineage for node in nodes)
-    if not (has_samples or has_lineage) or plan_version.current() < 5:
+    if not inference.has_fields(last, types) or plan_version.current() < 5:
         return Guarded(last, types, {})
     done: dict[Node, tuple[Node, Lineage]] = {}
-    for node in nodes:
+    for node in in_order(last):
         if isinstance(node, Source):
             of_files = Lineage.of_source(node, types[node]) if node in types else Lineage()
             done[node] = node, node.earlier_lineage or of_files
@@ -196,7 +199,7 @@ def _suspects_of(name: Any, lineage: Lineage) -> Suspects:
 
 
 def _suspect_of(origin: Origin) -> Suspect:
-    return _suspect(origin.type, origin.source.declared.entries())
+    return _suspect(origin.type, declared_for(origin.source).entries())
 
 
 def _suspect(kind: FieldType, entries: str) -> Suspect:
@@ -234,7 +237,7 @@ def _check_codes(names: Iterable[str], lineage: Lineage) -> None:
                 f"would be one key: give read types={{{kind.name!r}: str}} to keep them apart, or "
                 f"types={{{kind.name!r}: float}} if they are equal"
             )
-            raise JobError(remedies.keeping(source.declared.entries(), message))
+            raise JobError(remedies.keeping(declared_for(source).entries(), message))
 
 
 def _check_split(origins: Origins, key_names: Collection[str]) -> None:
@@ -247,7 +250,7 @@ def _check_split(origins: Origins, key_names: Collection[str]) -> None:
         raise JobError(
             "the key of split may depend on CSV fields whose types were inferred, so rows would "
             "move to other parts if new data changed a type: give read infer_types=False to split "
-            f"by the strings, or declare types={{{source.declared.entries()}{entries}}}"
+            f"by the strings, or declare types={{{declared_for(source).entries()}{entries}}}"
         )
 
 
@@ -263,5 +266,5 @@ def _with_folders(
             types[source] = msgspec.structs.replace(types[source], in_folders=in_folders)
         elif kind.notation or kind.kind not in (INT.name, DATE.name, BOOL.name, UNKNOWN.name):
             change = "`persist` has not kept its spelling"
-            raise respelled_folder(kind.name, kind.kind, change, source.declared.entries())
+            raise respelled_folder(kind.name, kind.kind, change, declared_for(source).entries())
     return types
