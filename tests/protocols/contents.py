@@ -35,7 +35,7 @@ from mapreduce.engine.runs.subjob import WholeSubjob
 from mapreduce.features.outcomes import FullResult
 from mapreduce.features.report.reporter import FullSubjobResult
 from mapreduce.features.report.summary import Summary
-from mapreduce.features.reuse import lookup, reads
+from mapreduce.features.reuse import lookup, totals
 from mapreduce.features.reuse.cluster import entries, eviction
 from mapreduce.values.portable_hash import portable_hash
 from tests.protocols.schemas import Describer
@@ -141,7 +141,7 @@ def worker(schema):
     schema.add("cached use", entries.Use)
     schema.add("cached last run", lookup.LastRun)
     schema.add("cached step", lookup.Record)
-    schema.add("cached paths", reads.Paths)
+    schema.add("cached paths", totals.Paths)
     for key in SHUFFLED:
         schema.add_sample(f"hash of the key {key!r}", portable_hash(key))
 
@@ -174,7 +174,7 @@ IN_NO_PROTOCOL = {
         mapreduce.engine.usercode.executables.fields mapreduce.data.outputs.keys_commit._Frame""",
     "they travel between the processes of one installation": """
         mapreduce.executor.messages mapreduce.executor.templates.messages
-        mapreduce.engine.usercode.kept
+        mapreduce.engine.usercode.kept mapreduce.data.outputs.parts.PickledOutput
         mapreduce.engine.processes.worker_limits dynamo.cli.cluster.survey""",
     "they are in local files, which every later release must be able to read": """
         dynamo.backup.format dynamo.backup.lock dynamo.disk.ledger dynamo.keyfiles

@@ -8,6 +8,7 @@ lookup        finds cached subjobs and tasks
 fingerprints  computes the fingerprints of tasks and of whole subjobs
 versions      detects changes to input files
 reads         detects changes to the other files, libraries and values that tasks have used
+totals        combines the reads of several tasks
 older_code    decides which results `reuse_despite_changes` may keep
 code_tasks, messages
               the tasks that fingerprint the job's code with `usercode.fingerprints`
@@ -24,9 +25,9 @@ from types import ModuleType
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from mapreduce.features.reuse import effects, fingerprints, lookup
+    from mapreduce.features.reuse import effects, lookup
 
-__all__ = ["effects", "fingerprints", "lookup"]
+__all__ = ["effects", "lookup"]
 """These modules are imported at their first use, because most runs neither reuse nor fail."""
 
 

@@ -17,7 +17,6 @@ import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from pathlib import Path
 
-import msgspec
 from msgspec.structs import replace
 
 from mapreduce.engine.runs.run import Run
@@ -30,87 +29,20 @@ from mapreduce.engine.usercode.fingerprints.prints import (
     MAX_FILES_READ,
     SEED,
     SIDE_FILE,
-    TOO_MANY,
     CodePrint,
     Reads,
     StepPrints,
     seeds_of,
 )
-from mapreduce.features import reuse
+from mapreduce.features.reuse import effects
+from mapreduce.features.reuse.fingerprints import digest
 from mapreduce.features.reuse.messages import Query
 from mapreduce.features.reuse.requests import Resources
+from mapreduce.features.reuse.totals import Paths, joined_digests, libraries_in, name_of
 from mapreduce.features.skipping.selection import LIMITS, limits_of
 
 MAX_PATHS = 100_000
 """The maximum number of read paths in a `Paths` record. Tasks that read others run again."""
-
-
-class Paths(msgspec.Struct, frozen=True):
-    """The cache record of what tasks have used with one version of the code."""
-
-    read: tuple[str, ...] = ()
-    written: dict[str, str] = {}
-    """For each written path, its version in `CodePrint.named` before the first write, or "".
-
-    The path keeps that version, so a log file named in the code does not invalidate the cache.
-    """
-    libraries: tuple[str, ...] = ()
-    definitions: tuple[str, ...] = ()
-
-
-class Total:
-    """An accumulator for the combined `Reads` of several tasks."""
-
-    def __init__(self, reads: Iterable[Reads] = ()) -> None:
-        self._files: dict[str, str] = {}
-        self._written: set[str] = set()
-        self._context: dict[str, str] = {}
-        self._libraries: set[str] = set()
-        self._definitions: dict[str, set[str]] = {}
-        self._definition_data: dict[str, set[str]] = {}
-        self._changed = ""
-        self._never = ""
-        self._has_rejects = False
-        self._max_skipped = 0
-        for task_reads in reads:
-            self.add(task_reads)
-
-    def add(self, reads: Reads) -> None:
-        for path, version in reads.files.items():
-            # If tasks saw different versions of a file, store "", which matches no version.
-            self._files[path] = version if self._files.get(path, version) == version else ""
-        self._written.update(reads.written)
-        self._libraries.add(reads.libraries)
-        for name, digests in reads.definitions.items():
-            self._definitions.setdefault(name, set()).update(digests.split(" "))
-        for name, digests in reads.definition_data.items():
-            self._definition_data.setdefault(name, set()).update(digests.split(" "))
-        self._changed = self._changed or reads.changed
-        self._context |= reads.context
-        self._never = self._never or reads.never
-        self._has_rejects |= reads.has_rejects
-        self._max_skipped = max(self._max_skipped, reads.max_skipped)
-
-    def paths(self) -> Paths:
-        written = dict.fromkeys(sorted(self._written), "")
-        libraries = sorted({_name_of(library) for library in _split(*self._libraries)})
-        return Paths(tuple(self._files), written, tuple(libraries), tuple(self._definitions))
-
-    def reads(self) -> Reads:
-        if len(self._files) > MAX_FILES_READ:
-            return Reads(never=TOO_MANY)
-        return Reads(
-            dict(self._files),
-            # If tasks saw different versions of code, all are kept, so that the check fails.
-            libraries="/".join(sorted(_split(*self._libraries))),
-            definitions=_joined(self._definitions),
-            definition_data=_joined(self._definition_data),
-            changed=self._changed,
-            context=dict(self._context),
-            never=self._never,
-            has_rejects=self._has_rejects,
-            max_skipped=self._max_skipped,
-        )
 
 
 class Checker:
@@ -143,7 +75,7 @@ class Checker:
     def learn(self, answer: Reads) -> None:
         """Remember the current versions in the answer to a query."""
         self._files |= answer.files
-        self._libraries |= _split(answer.libraries)
+        self._libraries |= libraries_in(answer.libraries)
         self._definitions |= answer.definitions
         self._definition_data |= answer.definition_data
 
@@ -161,11 +93,9 @@ class Checker:
         return tuple(sorted(set(definitions) - self._definitions.keys()))
 
     def _load(self, code: CodePrint) -> str:
-        key = reuse.fingerprints.digest(
-            "paths", code.digest, sorted(self._using.run.spec.params.items())
-        )
+        key = digest("paths", code.digest, sorted(self._using.run.spec.params.items()))
         if key not in self._records:
-            self._records[key] = reuse.effects.read_record(self._using, key, Paths) or Paths()
+            self._records[key] = effects.read_record(self._using, key, Paths) or Paths()
         return key
 
     @property
@@ -240,7 +170,7 @@ class Checker:
             files=files,
             written=(),
             definitions=definitions,
-            definition_data=_joined(data),
+            definition_data=joined_digests(data),
             context=context,
             never=never,
         )
@@ -262,14 +192,14 @@ class Checker:
                 tuple(sorted({*used.definitions, *old.definitions})),
             )
             if code.ingredients and new != old:
-                reuse.effects.write_record(self._using, key, new, ttl_s)
+                effects.write_record(self._using, key, new, ttl_s)
                 self._records[key] = new
 
     def renew(self) -> None:
         """Rewrite the `Paths` records, so that they last as long as the entries that need them."""
         for key, record in self._records.items():
             if record != Paths():
-                reuse.effects.write_record(self._using, key, record, None)
+                effects.write_record(self._using, key, record, None)
 
     def changes(self, reads: Reads) -> Iterator[str]:
         """Yield each reason, other than `code_changes`, why a result cannot be reused."""
@@ -295,8 +225,8 @@ class Checker:
                 yield f"{_described(name)} can't be compared with an earlier run"
             elif version != self._definitions.get(name):
                 yield f"{_described(name)} changed"
-        for library in sorted(_split(reads.libraries) - self._libraries):
-            yield f"the library {_name_of(library).partition('.')[0]} changed"
+        for library in sorted(libraries_in(reads.libraries) - self._libraries):
+            yield f"the library {name_of(library).partition('.')[0]} changed"
 
     def _is_code(self, path: str) -> bool:
         """Return whether a recorded file is Python source, or a link to a side file."""
@@ -306,19 +236,6 @@ class Checker:
         for path, version in reads.files.items():
             if version not in self._files.get(path, "").split():
                 yield path
-
-
-def _split(*libraries: str) -> set[str]:
-    """Return each "NAME=VERSION" in these values of `Reads.libraries`."""
-    return {library for joined in libraries for library in joined.split("/") if library}
-
-
-def _joined(digests: Mapping[str, Set[str]]) -> dict[str, str]:
-    return {name: " ".join(sorted(seen)) for name, seen in digests.items()}
-
-
-def _name_of(library: str) -> str:
-    return library.partition("=")[0]
 
 
 def _described(definition: str) -> str:

@@ -24,8 +24,8 @@ from mapreduce.features import reuse
 from mapreduce.features.outcomes import FullResult
 from mapreduce.features.reuse import report
 from mapreduce.features.reuse.contract import KEPT_S, Finished
-from mapreduce.features.reuse.reads import Paths, Total
 from mapreduce.features.reuse.requests import Resources, UseCache
+from mapreduce.features.reuse.totals import Paths, Total
 
 if TYPE_CHECKING:
     from mapreduce.features.reuse.lookup import Found, Lookup

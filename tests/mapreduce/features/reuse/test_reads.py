@@ -10,7 +10,7 @@ import pytest
 from mapreduce import Job
 from mapreduce.engine.usercode.fingerprints import recording
 from mapreduce.engine.usercode.fingerprints.prints import Reads
-from mapreduce.features.reuse.reads import Total
+from mapreduce.features.reuse.totals import Total
 from tests.mapreduce.features.reuse.here import LocalPlace
 from tests.mapreduce.features.reuse.rows import RunResult
 
