@@ -73,10 +73,12 @@ def script(name: str, side: str) -> Contestant:
 
 def command(name: str, inputs: Sequence[Path]) -> Contestant:
     """Return the command that runs a pipeline on its first input. A second input is a parameter."""
-    run = sys.executable, "-m", "mapreduce", "run", str(FOLDER / "jobs.py")
+    run = sys.executable, "-m", "mapreduce", "run", f"{FOLDER}/jobs.py"
     parameters = f"--set=pipeline={name}", *(f"--set=customers={path}" for path in inputs[1:])
     options = f"--processes={PROCESSES}", f"--output-format={FORMATS[name]}"
-    return Contestant("command", (*run, *parameters, *options, "-o"))
+    return Contestant(
+        "command", (*run, f"--module={FOLDER}/{name}.py", *parameters, *options, "-o")
+    )
 
 
 def _on_cluster(running: Running, name: str, inputs: Sequence[Path]) -> tuple[float, Answer]:
@@ -84,7 +86,8 @@ def _on_cluster(running: Running, name: str, inputs: Sequence[Path]) -> tuple[fl
     store = running.client
     for folder in inputs:
         for path in () if files.paths_under(store, f"/{folder.name}") else folder.iterdir():
-            files.write(store, f"/{folder.name}/{path.name}", path.read_bytes())
+            with path.open("rb") as file:
+                files.write(store, f"/{folder.name}/{path.name}", file)
     output = f"/out/{os.urandom(8).hex()}"
     program = sys.executable, str(FOLDER / "on_cluster.py"), name, str(running.config.path), output
     before_s = _servers_cpu_s(running)

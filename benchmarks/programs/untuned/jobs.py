@@ -1,4 +1,4 @@
-"""The pipelines as a job file: `mapreduce run jobs.py INPUT -o OUTPUT --set pipeline=NAME`.
+"""The pipelines as a job file: `mapreduce run jobs.py --module NAME.py --set pipeline=NAME ...`.
 
 `depot_sites` is missing, because a job file can't contain a loop of actions.
 """
