@@ -92,7 +92,11 @@ class Inferred(Conversion):
             rest = replace(self, declared=tuple(row.keys() - recorded), checked=checked)
             return rest.apply(iter(rows), context)
 
-        return iter(items.map(rows_of, lambda rows: self.apply(rows, context)))
+        def converted(rows: Items) -> Items:
+            recorded.update(map(str, self.remembered))
+            return self.apply(rows, context)
+
+        return iter(items.map(rows_of, converted))
 
     @property
     def label(self) -> str:

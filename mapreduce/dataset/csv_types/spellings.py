@@ -91,7 +91,9 @@ class Spellings:
         """Return a copy of a row in which each value that was read is replaced by its text."""
         row = row.copy()
         for name, texts in self._by_field.items():
-            if name in row and (text := texts.get(id(row[name]))) is not None:
+            text = texts.get(id(row[name])) if name in row else None
+            # A float such as 1.234 stays a float, as in `of_values`.
+            if text is not None and (text[-4:-3] != "." or text != str(row[name])):
                 row[name] = text
         if finds_moved and not self._by_id.keys().isdisjoint(map(id, row.values())):
             return dict(zip(row, self.of_values(row.values())))

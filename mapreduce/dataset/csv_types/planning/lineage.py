@@ -168,7 +168,8 @@ class Lineage:
             case KeyBy(method="group_by") | WithIndex():
                 return Lineage(self.columns, self.all_origins)
             case Call() | Awaited() if not _is_filter(operation):
-                return Lineage(self.columns, self.all_origins)
+                columns = {n: col._replace(has_strings=True) for n, col in self.columns.items()}
+                return Lineage(columns, self.all_origins)
             case DistinctKeys():
                 return self._with(self._converted(ALL))
             case MakesKeys(compares=Wanted(names=tuple(key_names))):

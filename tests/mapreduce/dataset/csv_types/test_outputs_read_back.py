@@ -37,6 +37,8 @@ STRINGS = {
     "declared": lambda: thousands(types={"it": str}),
     "not inferred": lambda: thousands(infer_types=False),
     "moved": lambda: moved(thousands()),
+    "formatted in place": lambda: floats().map(lambda row: row | {"it": f"{row['it']:.3f}"}),
+    "formatted and sorted": lambda: floats().map(lambda r: r | {"it": str(r["it"])}).sort("id"),
     "tabs": lambda: Dataset.read(write_columns("in.tsv", "\t", id="12", it=CELLS)),
     "union with items": lambda: (
         floats().filter("id = 1").union(Dataset.from_items([{"id": 2, "it": CELLS[1]}]))
