@@ -113,6 +113,7 @@ def job_of(
             makes_files=makes_files,
             takes_paths=takes_paths,
             job_has_scan=job_has_scan,
+            skips_records=bool(options.get("skip_bad_records")),
             key_sides=key_sides,
         )
         if lineage and delimiter and not isinstance(end, records.Pack):

@@ -87,6 +87,7 @@ def test_persisted_side_can_serve_two_joins_of_one_task():
     assert twice.collect() == [(1, ("x", ("a", "x")))] * 100
 
 
+@pytest.mark.slow
 def test_keys_of_a_persisted_side_are_checked_even_if_the_task_that_loaded_it_fails(tmp_path):
     def fail_once(pair):
         if not (tmp_path / "failed").exists():
@@ -98,6 +99,13 @@ def test_keys_of_a_persisted_side_are_checked_even_if_the_task_that_loaded_it_fa
     joined = Dataset.from_items([(1, "a")] * 100).join(small, how="left").map(fail_once)
     with pytest.raises(JobFailed, match="convert the keys of one side"):
         joined.collect()
+
+
+@pytest.mark.slow
+def test_bad_item_of_a_persisted_side_can_be_skipped():
+    small = Dataset.from_items([(1, "x"), "no pair"]).persist(processes=1)
+    joined = Dataset.from_items([(1, "a")] * 100).join(small)
+    assert joined.collect(skip_bad_records=1) == [(1, ("a", "x"))] * 100
 
 
 def test_job_keeps_its_persisted_side_alive():
