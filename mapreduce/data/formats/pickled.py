@@ -3,7 +3,7 @@
     file   = *frame
     frame  = magic (8 bytes)  CRC-32 of the body (4, big-endian)  length of the body (8)  body
     magic  = mark 00
-    body   = ((pairs / rows / items) [types]) / table, in which each `mark` is replaced with `mark 01`
+    body   = ((pairs / rows / items) [types]) / table, with each `mark` replaced by `mark 01`
     pairs  = a pickled list of pairs, protocol 5, which ends with "."
     rows   = a pickled dict of columns, for pairs (`NO_KEY`, row); only in temporary results
     items  = pairs in columns (`columnar.arrays`); only between steps, and in temporary results
