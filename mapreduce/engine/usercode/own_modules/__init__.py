@@ -12,6 +12,7 @@ submitter_checksums  describes the variables in the submitting program; read thi
 search               finds the variables that the job's code names
 writes               finds the variables that a function changes
 holders              finds and replaces their objects in default arguments and closures
+function_state       finds and sets the state that belongs to a function itself
 value_file           the private file with their values
 program_values       writes that file
 task_values          opens that file in a task process

@@ -103,6 +103,11 @@ def write(
         for prefix in search.decorated()
         for index, wrapper in enumerate(wrappers(prefix))
     }
+    function_states = [
+        (prefix, part)
+        for prefix, label, value in search.function_states()
+        if (part := writer.write_optional(label, prefix + label, value, math.inf))
+    ]
     offset = file.tell()
     contents = Contents(
         variables=variables,
@@ -123,6 +128,7 @@ def write(
         unnamed=unnamed,
         context_values=context_values,
         closures=closures,
+        function_states=function_states,
         clients=client_settings,
     )
     pickle.dump(contents, file)

@@ -13,7 +13,7 @@ from enum import Enum
 from types import BuiltinFunctionType, CodeType, FunctionType, ModuleType
 from typing import Any
 
-from mapreduce.engine.usercode.own_modules import holders, writes
+from mapreduce.engine.usercode.own_modules import function_state, holders, writes
 from mapreduce.engine.usercode.shipping import lazy_imports
 from mapreduce.engine.usercode.shipping.loading import SentModule
 from mapreduce.engine.usercode.shipping.ownership import is_own
@@ -213,6 +213,16 @@ class Search(Walk):
         wrappers = (f for f in self.functions if "__wrapped__" in vars(f))
         imported = (f for f in wrappers if self._has_imported(f.__module__))
         return sorted({f"{f.__module__}:{f.__qualname__}." for f in imported})
+
+    def function_states(self) -> Iterator[tuple[str, str, Any]]:
+        """Yield the prefix, label and value of the imported functions' `function_state`."""
+        functions = (value for value in self._entered.values() if type(value) is FunctionType)
+        imported = (function for function in functions if self._has_imported(function.__module__))
+        for prefix in sorted({f"{f.__module__}:{f.__qualname__}." for f in imported}):
+            if type(function := namespace(prefix)) is FunctionType:
+                for label, value in function_state.parts_of(function).items():
+                    if id(value) not in self._variables_by_id:  # else see `holders`
+                        yield prefix, label, value
 
     def subclasses(self) -> list[type]:
         """Return the subclasses of the user's reached classes, if the code can find them."""

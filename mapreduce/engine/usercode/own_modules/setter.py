@@ -21,12 +21,14 @@ import threading
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from pathlib import Path
+from types import FunctionType
 from typing import Any
 
 from mapreduce.engine.usercode.isolation.namespaces import Parts
 from mapreduce.engine.usercode.own_modules import (
     env_flow,
     fresh_import,
+    function_state,
     holders,
     trees,
     value_file,
@@ -97,6 +99,7 @@ class Setter:
                 self._set_unnamed(prefix, owner, slots)
         self._set_context_values()
         self._set_closures()
+        self._set_function_states()
 
     def _set_context_values(self) -> None:
         for (prefix, name), slot in self._contents.context_values.items():
@@ -117,6 +120,16 @@ class Setter:
                 for slot in slots if self._takes_program_value(prefix[:-1]) else ():
                     if slot.key in box and self._set_if_possible(box, slot):
                         parts.write(slot.key, box[slot.key])
+
+    def _set_function_states(self) -> None:
+        for prefix, slot in self._contents.function_states:
+            function = namespace(prefix)
+            if type(function) is not FunctionType or not self._takes_program_value(prefix[:-1]):
+                continue
+            box = function_state.parts_of(function)
+            is_needed = (slot.key in box) != function_state.is_case(slot.key)
+            if is_needed and self._set_if_possible(box, slot):
+                function_state.put(function, slot.key, box[slot.key])
 
     def _takes_program_value(self, place: str) -> bool:
         """Return whether a variable takes the program's value, because `env` has not set it."""

@@ -139,6 +139,8 @@ class Contents(NamedTuple):
     """The value of each `ContextVar` that has one, and the attributes of each `threading.local`."""
     closures: dict[tuple[str, int], list[Slot]]
     """The state of decorators, by the function's prefix and the index among its `wrappers`."""
+    function_states: list[tuple[str, Slot]]
+    """The parts of `function_state`, each with its function's prefix."""
     clients: dict[Variable, dict[str, str]]
     """The settings of the clients in the variables: see `clients`."""
 

@@ -367,6 +367,39 @@ def f(): return lock().locked()"""
     assert in_task_of(notebook, source, "m.f()") is False
 
 
+@pytest.mark.parametrize(
+    "source",
+    [
+        "def f(word='b', ids={}): return ids.setdefault(word, len(ids))",
+        "def f(word='b', *, ids={}): return ids.setdefault(word, len(ids))",
+        """import functools
+def logged(inner): return functools.wraps(inner)(lambda *arguments: inner(*arguments))
+@logged
+def f(word='b', ids={}): return ids.setdefault(word, len(ids))""",
+        """class Words:
+    def id_of(self, word='b', ids={}): return ids.setdefault(word, len(ids))
+def f(*word): return Words().id_of(*word)""",
+    ],
+    ids=["positional", "keyword", "decorated", "method"],
+)
+def test_mutable_default_has_the_entries_that_the_program_has_added(notebook, source):
+    assert in_task_of(notebook, source, "m.f('a'), m.f('b')") == 1
+
+
+def test_cases_that_the_program_has_registered_for_singledispatch(notebook):
+    source = """import functools
+CALLS = []
+@functools.singledispatch
+def show(value): return "default"
+@show.register
+def _(value: str): CALLS.append(value); return "own"
+@show.register
+def _(value: float): return "replaced"
+def f(): return [show(value) for value in (None, "a", 1, 0.5)], CALLS"""
+    change = "m.show.register(int, lambda _: 'int'), m.show.register(float, repr)"
+    assert in_task_of(notebook, source, change) == (["default", "own", "int", "0.5"], ["a"])
+
+
 def test_default_argument_keeps_its_object_if_the_variable_is_rebound(notebook):
     source = RATES.format("[1]") + "def f(rates=RATES): return rates, RATES"
     assert in_task_of(notebook, source, "m.RATES = [9]") == ([1], [9])
