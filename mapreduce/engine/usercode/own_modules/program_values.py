@@ -13,7 +13,7 @@ import pickle
 import threading
 import typing
 from collections import defaultdict, deque
-from collections.abc import Iterable, Mapping, Sized
+from collections.abc import Container, Iterable, Mapping, Sized
 from types import FunctionType, SimpleNamespace
 from typing import Any, BinaryIO
 
@@ -84,20 +84,7 @@ def write(
     writer.write_groups()
     places = {id(value): prefix + name for (prefix, name), value in caches.items()}
     results = {key: writer.write_results(place, calls[key]) for key, place in places.items()}
-    unnamed: dict[str, dict[str, Slot | None]] = defaultdict(dict)
-    context_values = {}
-    for prefix, name, value in search.all_variables():
-        if type(value) is contextvars.ContextVar:
-            for current in [value.get()] if value in contextvars.copy_context() else ():
-                if optional := writer.write_optional(name, prefix + name, current, math.inf):
-                    context_values[prefix, name] = optional
-        elif issubclass(type(value), threading.local):
-            # What the job's code assigns belongs to one thread, and may come from `env`.
-            given = {key: part for key, part in vars(value).items() if key not in writer.changed}
-            if optional := writer.write_optional(name, prefix + name, given, SMALL_BYTES):
-                context_values[prefix, name] = optional
-        elif prefix + name not in found and not value_file.is_of_library(name, value):
-            unnamed[prefix][name] = writer.write_optional(name, prefix + name, value, SMALL_BYTES)
+    unnamed, context_values = _write_unnamed(writer, search, found)
     closures = {
         (prefix, index): writer.write_closure(prefix, wrapper)
         for prefix in search.decorated()
@@ -134,6 +121,27 @@ def write(
     pickle.dump(contents, file)
     file.write(offset.to_bytes(OFFSET_BYTES))
     return {place.partition(":")[0] for place in found}
+
+
+def _write_unnamed(
+    writer: "_Writer", search: Search, named: Container[str]
+) -> tuple[dict[str, dict[str, Slot | None]], dict[value_file.Variable, Slot]]:
+    """Write and return the `unnamed` and `context_values` of `Contents`."""
+    unnamed: dict[str, dict[str, Slot | None]] = defaultdict(dict)
+    context_values = {}
+    for prefix, name, value in search.all_variables():
+        if type(value) is contextvars.ContextVar:
+            for current in [value.get()] if value in contextvars.copy_context() else ():
+                if optional := writer.write_optional(name, prefix + name, current, math.inf):
+                    context_values[prefix, name] = optional
+        elif issubclass(type(value), threading.local):
+            # What the job's code assigns belongs to one thread, and may come from `env`.
+            given = {key: part for key, part in vars(value).items() if key not in writer.changed}
+            if optional := writer.write_optional(name, prefix + name, given, SMALL_BYTES):
+                context_values[prefix, name] = optional
+        elif prefix + name not in named and not value_file.is_of_library(name, value):
+            unnamed[prefix][name] = writer.write_optional(name, prefix + name, value, SMALL_BYTES)
+    return unnamed, context_values
 
 
 class _Writer:
