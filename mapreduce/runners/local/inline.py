@@ -27,6 +27,7 @@ from mapreduce.engine.usercode.secrets import masked_error
 from mapreduce.engine.usercode.shipping import sidefiles, stored_code
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
+from mapreduce.engine.usercode.walk import cache_in
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.executor import handlers
 from mapreduce.executor.child import describe
@@ -136,8 +137,8 @@ def _mask_errors(spec: JobSpec) -> Iterator[None]:
 def _refuse_lost_changes(state: CodeState) -> None:
     """Refuse changes to cached results, because the caches are cleared after the first task."""
     try:
-        modules = {cached.__module__ for cached in state.caches}
-        lost_changes.check([*state.caches, *state.functions], modules)
+        if caches := set(filter(cache_in, state.caches)):
+            lost_changes.check([*state.caches, *state.functions], caches)
     except JobError:
         state.caches.clear()  # The program keeps its results, so a second try fails too.
         raise

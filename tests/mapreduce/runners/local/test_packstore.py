@@ -155,6 +155,7 @@ def test_map_task_runs_again_if_its_pack_file_is_damaged(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    monkeypatch.setattr("mapreduce.engine.runs.run.ATTACHED_BYTES", 0)
     (tmp_path / "in").write_bytes(b"one\ncut\n")
     params = {"folder": tmp_path}
     job = Job("cut", mapper=Cutting, reducer=Counts, split_bytes=4, params=params)
