@@ -15,6 +15,7 @@ from dynamo.backup.comparing import Found
 from dynamo.backup.folder import Folder
 from dynamo.backup.format import Backup, SavedKey, Value
 from dynamo.backup.restoring import Restore, RestorePlan
+from dynamo.backup.saving import SUCCESS
 from dynamo.cli.common_options import json_option
 from dynamo.cli.errors import CommandError
 from dynamo.cli.options import config_option, open_master, open_store
@@ -27,7 +28,6 @@ from dynamo.config import ClusterConfig
 from dynamo.errors import NotPermitted, RequestError
 from dynamo.files.catalog.folders import RULES, top_of
 from dynamo.files.catalog.folders import check as check_rules
-from dynamo.markers import SUCCESS
 from dynamo.net.client.client import count_as_task
 from dynamo.store import Store
 from mapreduce.cluster import restored_jobs

@@ -24,14 +24,13 @@ from dynamo.backup.comparing import Comparison, Found
 from dynamo.backup.folder import Damaged, Folder
 from dynamo.backup.format import Backup, SavedKey, Segment, Value
 from dynamo.backup.inspection import Damage, Inspector
-from dynamo.backup.saving import JOBS, is_saved
+from dynamo.backup.saving import JOBS, SUCCESS, is_saved
 from dynamo.backup.writing import Writer
 from dynamo.errors import DynamoError
 from dynamo.files import Progress
 from dynamo.files.catalog import moves
 from dynamo.files.manifest import Manifest, manifests_among
 from dynamo.files.paths import check_writable, parents
-from dynamo.markers import SUCCESS
 from dynamo.store import Reading, Store
 from dynamo.system.threads import ThreadPool
 

@@ -20,6 +20,7 @@ from typing import IO, NamedTuple
 
 import msgspec
 
+import dynamo.markers
 from dynamo import files, own_keys
 from dynamo.backup import format, inspection, outputs
 from dynamo.backup.folder import Damaged, Folder
@@ -31,15 +32,14 @@ from dynamo.files import Progress, publishing
 from dynamo.files.catalog import damage
 from dynamo.files.chunks import Expected
 from dynamo.files.manifest import Manifest
-from dynamo.markers import PUBLISHING, SUCCESS
 from dynamo.store import Store
 from dynamo.system.threads import ThreadPool
 from dynamo.values import versions
 
 FILES = "/"
 JOBS = "job:"
-SUCCESS = f"/{SUCCESS}"
-_MARKERS = (SUCCESS, PUBLISHING)
+SUCCESS = f"/{dynamo.markers.SUCCESS}"
+_MARKERS = (dynamo.markers.SUCCESS, dynamo.markers.PUBLISHING)
 FILE_PASSES = 3
 REREADS = 20
 """The maximum number of attempts to save a segment whose files keep being replaced."""
