@@ -13,7 +13,11 @@ def parts_of(function: FunctionType) -> dict[str, Any]:
     inner = inspect.unwrap(function)
     positional = dict(enumerate(getattr(inner, "__defaults__", None) or ()))
     defaults = positional | (getattr(inner, "__kwdefaults__", None) or {})
-    parts = {f"default {key}": v for key, v in defaults.items() if isinstance(v, _COLLECTIONS)}
+    parts: dict[str, Any] = {
+        f"default {key}": value
+        for key, value in defaults.items()
+        if isinstance(value, _COLLECTIONS)
+    }
     if type(registry := vars(function).get("registry")) is MappingProxyType:
         for kind, case in registry.items():
             line = getattr(getattr(case, "__code__", None), "co_firstlineno", 0)
