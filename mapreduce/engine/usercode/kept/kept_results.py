@@ -298,8 +298,14 @@ def _reach(call: _Call) -> "Reach":
 
 def _key(reach: "Reach") -> object:
     # Fingerprints ignore rate limits, but a kept client must not go on with a former one.
-    limits = [pickle.dumps(part) for part in reach.objects if type(part).__name__ == "RateLimit"]
+    limits = [pickle.dumps(part) for part in reach.objects if _is_rate_limit(part)]
     return frozenset(reach.ingredients.items()), *limits
+
+
+def _is_rate_limit(value: object) -> bool:
+    """Recognize the class by its name, because the engine does not import features."""
+    kind = type(value)
+    return kind.__name__ == "RateLimit" and str(kind.__module__).partition(".")[0] == "mapreduce"
 
 
 def _described(call: _Call) -> KeptFunction:

@@ -164,6 +164,15 @@ def test_a_kept_client_gets_the_programs_new_limit():
         end_processes()
 
 
+def test_a_kept_client_may_use_another_class_named_rate_limit():
+    limit = type("RateLimit", (), {"calls": 3})()
+    client = per_process(keep=True)(lambda: {"limit": limit})
+    try:
+        assert Dataset.range(1).map(lambda _: client()["limit"].calls).collect() == [3]
+    finally:
+        end_processes()
+
+
 def test_another_limit_and_rate_keep_reuse():
     def run(limit):
         def call(number):
