@@ -68,8 +68,8 @@ def _converter(kind: type) -> Callable[[Any], Any]:
         converters |= {numpy.bool_: bool, numpy.integer: int, numpy.floating: _of_numpy_float}
         converters[numpy.complexfloating] = _of_complex
     converters |= {
-        tuple: functools.partial(_of_collection, tuple),
-        frozenset: functools.partial(_of_collection, frozenset),
+        tuple: functools.partial(with_items, canonical, tuple),
+        frozenset: functools.partial(with_items, canonical, frozenset),
         **dict.fromkeys(FROZEN_DICTS, _of_frozen_dict),
         Decimal: _of_decimal,
         complex: _of_complex,
@@ -80,11 +80,12 @@ def _converter(kind: type) -> Callable[[Any], Any]:
     for base, convert in converters.items():
         if issubclass(kind, base):
             return convert
-    return functools.partial(_with_fields, canonical) if compares_fields(kind) else lambda it: it
+    return functools.partial(with_fields, canonical) if compares_fields(kind) else lambda it: it
 
 
-def _of_collection(kind: type, items: Any) -> Any:
-    parts = list(map(canonical, items))
+def with_items(convert: Callable[[Any], Any], kind: type, items: Any) -> Any:
+    """Apply `convert` to a collection's items. Return a new `kind` if any item changes."""
+    parts = list(map(convert, items))
     return items if all(map(operator.is_, parts, items)) else kind(parts)
 
 
@@ -139,7 +140,7 @@ def compared_attributes(item: Any) -> dict[str, Any]:
     return {attr.name: attr.eq_key(value) if attr.eq_key else value for attr, value in values}
 
 
-def _with_fields(convert: Callable[[Any], Any], item: Any) -> Any:
+def with_fields(convert: Callable[[Any], Any], item: Any) -> Any:
     """Apply `convert` to a dataclass's compared fields. Return a copy if any field changes."""
     for name, value in compared_fields(item).items():
         if (converted := convert(value)) is not value:
@@ -191,7 +192,7 @@ def _of_datetime(moment: datetime) -> datetime:
 def with_fixed_offsets(item: Any) -> Any:
     """Make only the datetimes in a dataclass or tuple canonical, so that no field changes type."""
     if compares_fields(type(item)):
-        return _with_fields(with_fixed_offsets, item)
+        return with_fields(with_fixed_offsets, item)
     if type(item) is tuple:
         return tuple(map(with_fixed_offsets, item))
     return _of_datetime(item) if type(item) is datetime else item
@@ -266,7 +267,7 @@ def comparable(item: Any) -> Any:
         if isinstance(item, sequence):
             return sequence(map(comparable, item)) if kind.__lt__ is sequence.__lt__ else item
     if compares_fields(kind):
-        return _with_fields(comparable, item) if kind.__dataclass_params__.order else item
+        return with_fields(comparable, item) if kind.__dataclass_params__.order else item
     item = canonical(item)
     if item is None:
         return NULL
@@ -295,7 +296,7 @@ def replace_nan(marker: Any, key: Any) -> Any:
     if isinstance(key, FROZEN_DICTS):
         return FROZEN_DICTS[0](map(replace, key.items()))
     if compares_fields(type(key)):
-        return _with_fields(replace, key)
+        return with_fields(replace, key)
     return marker if has_nan(key) else key
 
 

@@ -10,8 +10,8 @@ A key is a hashable object that can be pickled and still equals itself afterward
 - the name of a class, and the name and value of a member of an Enum;
 - the compared fields of a dataclass, and of an object of attrs or pydantic;
 - the pickled state of any other object.
-Classes are identified by name, without their module. Equal objects must have equal state. If a
-class compares objects differently, the job needs its own partitioner.
+Classes are identified by name, without their module. A handwritten `__eq__` may ignore a part of
+the state, so the hash of such an object depends only on its `hashed_part`.
 """
 
 import dataclasses
@@ -40,8 +40,11 @@ from mapreduce.values.canonical import (
     compared_attributes,
     compared_fields,
     compares_fields,
+    with_fields,
     with_fixed_offsets,
+    with_items,
 )
+from mapreduce.values.own_equality import has_own_equality, hashed_values, is_generated
 from mapreduce.values.ties import ByLessThan, ordering_class, sort_rank
 
 Order = tuple[Any, ...]
@@ -69,7 +72,7 @@ def portable_hash(key: Any) -> int:
     >>> portable_hash("whale"), portable_hash(1) == portable_hash(1.0) == portable_hash(True)
     (3469149253, True)
     """
-    return crc32(written(key))
+    return crc32(written(hashed_part(key)))
 
 
 def partition_of(key: Any, partitions: int) -> int:
@@ -91,7 +94,32 @@ def partitions_of(keys: Collection[Any], partitions: int) -> list[int]:
             return [crc32(written(key)) % partitions for key in keys]
     if kinds == {bytes}:
         return [crc32(key, _BYTES) % partitions for key in keys]
-    return [crc32(written(key)) % partitions for key in keys]
+    if is_builtin(shape_of(keys)):
+        return [crc32(written(key)) % partitions for key in keys]
+    return [portable_hash(key) % partitions for key in keys]
+
+
+def hashed_part(key: Any) -> Any:
+    """Replace each object with a handwritten `__eq__` in a key by the values that it hashes.
+
+    >>> from collections import UserString
+    >>> hashed_part((7, UserString("whale")))
+    (7, 'whale')
+    """
+    kind: Any = type(key)
+    if kind in _BUILTIN:
+        return key
+    if has_own_equality(kind):
+        values = hashed_values(key, functools.partial(_has_number, key))
+        parts = frozenset(map(hashed_part, filter(has_partition, values)))
+        return next(iter(parts)) if len(parts) == 1 else parts or key
+    if isinstance(key, tuple | frozenset):
+        return with_items(hashed_part, tuple if isinstance(key, tuple) else frozenset, key)
+    return with_fields(hashed_part, key) if compares_fields(kind) else key
+
+
+def _has_number(key: Any, number: int) -> bool:
+    return has_partition(key) and _written_int(number) in written(key)
 
 
 def has_partition(key: Any) -> bool:
@@ -362,10 +390,9 @@ def record_reader(kind: Any) -> Callable[[Any], tuple[Any, ...]] | None:
     if not compares_fields(kind) or not kind.__dataclass_params__.frozen or _has_order(kind):
         return None
     fields = dataclasses.fields(kind)
-    is_generated = getattr(getattr(kind.__eq__, "__code__", None), "co_filename", "") == "<string>"
     is_ordinary = kind.__new__ is object.__new__ and not issubclass(kind, numbers.Number)
     compares_all = bool(fields) and all(field.compare for field in fields)
-    if not (is_generated and is_ordinary and compares_all and kind.__hash__):
+    if not (is_generated(kind.__eq__) and is_ordinary and compares_all and kind.__hash__):
         return None
     return attrgetter("__class__.__qualname__", *(field.name for field in fields))
 

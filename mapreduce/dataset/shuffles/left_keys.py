@@ -5,10 +5,10 @@ differ, as 7 and 7.0 do, or one instant in two time zones. So a left value's tag
 Integers and strings are not sent twice, because they can be restored from any equal key.
 """
 
-from collections import UserString
 from typing import Any
 
 from mapreduce.values.canonical import canonical
+from mapreduce.values.portable_hash import hashed_part
 
 RESTORABLE = frozenset([int, str])
 SideTag = bool | tuple[Any]
@@ -23,6 +23,7 @@ def left_key(tag: SideTag, group_key: Any) -> Any:
     """
     if isinstance(tag, tuple):
         return tag[0]
-    if isinstance(group_key, str):
-        return str.__str__(group_key)  # `str` would give the name of an enum member
-    return str(group_key) if isinstance(group_key, UserString) else int(canonical(group_key))
+    key = hashed_part(group_key)
+    if isinstance(key, str):
+        return str.__str__(key)  # `str` would give the name of an enum member
+    return int(canonical(key))

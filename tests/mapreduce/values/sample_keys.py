@@ -44,6 +44,17 @@ class Name:
         return self.text < other.text
 
 
+class Caseless:
+    def __init__(self, text):
+        self.text = text
+
+    def __eq__(self, other):
+        return isinstance(other, Caseless) and self.text.lower() == other.text.lower()
+
+    def __hash__(self):
+        return hash(self.text.lower())
+
+
 IN_ROME = timezone(timedelta(hours=1))
 EVERY_KIND = [
     "wal", b"wal", 1, 1.5, None, ("a", 1), frozenset(["x", "y", "z"]), Decimal("0.1"),

@@ -32,6 +32,7 @@ from mapreduce.values.portable_hash import (
     MIXED,
     Shape,
     common_shape,
+    hashed_part,
     is_builtin,
     is_canonical,
     shape_of,
@@ -182,7 +183,7 @@ class ObjectGroups(Runs):
         shape = shape_of(keys)
         self._shape = common_shape(self._shape, shape) if self._runs else shape
         if not is_builtin(shape):
-            self._can_merge = self._can_merge and not any(map(overrides_builtin_order, keys))
+            self._can_merge = self._can_merge and not any(map(_has_several_ranks, keys))
             self._has_ties = self._has_ties or any(map(self._ordering.can_tie, keys))
         self._runs.append(self._store_run(encoded(keys, values_of, self._block_bytes)))
         self._options.counters.update(spills=1, spilled_records=sum(map(len, groups.values())))
@@ -209,6 +210,11 @@ class ObjectGroups(Runs):
             return zip(ranks, keys, lists(columns))
 
         return itertools.chain.from_iterable(map(rank_block, self._blocks(run, decoded)))
+
+
+def _has_several_ranks(key: Any) -> bool:
+    """Return True if a key that equals `key` may sort elsewhere."""
+    return overrides_builtin_order(key) or hashed_part(key) is not key
 
 
 def _join_entries(same: Iterator[Ranked]) -> ListedGroup:

@@ -21,6 +21,7 @@ from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.shuffle.pieces import Piece
 from mapreduce.errors import BadPair
 from mapreduce.values.portable_hash import partition_of
+from tests.mapreduce.values.sample_keys import Caseless
 
 Groups = list[tuple[Any, list[Any]]]
 
@@ -182,3 +183,10 @@ def test_error_for_unorderable_keys_or_values_names_the_remedy() -> None:
         Ordering(sort_key=lambda key: key).sorted([1, "a"])
     with pytest.raises(BadPair, match=r"values can't be sorted: .*sort_values"):
         Ordering(sort_values=True).arrange([{"a": 1}, {"b": 2}])
+
+
+def test_equal_keys_with_different_states_form_one_group_after_spills(tmp_path: Path) -> None:
+    maps = [[((1, Caseless(f"{stem}{n}")), stem) for n in range(6)] for stem in ("a", "A")]
+    spilled = shuffled(maps, Ordering(), tmp_path, reduce_memory=1)
+    assert [values for part in spilled for _, values in part] == [["a", "A"]] * 6
+    assert spilled == shuffled(maps, Ordering(), tmp_path)

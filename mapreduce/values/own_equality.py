@@ -1,0 +1,80 @@
+"""Observes what the objects of a class with a handwritten `__eq__` have in common if equal.
+
+Such an `__eq__` may ignore any part of an object's state. Equal objects have equal hashes, but a
+hash differs between processes. So we record the values that `__hash__` passes to `hash`.
+"""
+
+import builtins
+import functools
+import numbers
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from datetime import date, timedelta
+from pathlib import PurePosixPath
+from types import FunctionType
+from typing import Any
+from uuid import UUID
+
+from mapreduce.values.canonical import compares_fields
+
+_hash = hash
+_recording = threading.RLock()
+_MAX_NUMBER = 2**40
+"""Memory addresses and the hashes of strings are larger than this, and most counts are smaller."""
+
+
+@functools.lru_cache(maxsize=256)
+def has_own_equality(kind: Any) -> bool:
+    """Return True if a class has a handwritten `__eq__`, and a `__hash__` that we can observe."""
+    if not (isinstance(kind.__eq__, FunctionType) and isinstance(kind.__hash__, FunctionType)):
+        return False
+    if is_generated(kind.__eq__):
+        return not compares_fields(kind)  # a subclass may have more state than fields
+    return not issubclass(kind, numbers.Number | date | timedelta | UUID | PurePosixPath)
+
+
+def is_generated(method: Any) -> bool:
+    """Return True for a method that `dataclass` has generated."""
+    return isinstance(method, FunctionType) and "__create_fn__" in method.__code__.co_qualname
+
+
+def hashed_values(key: Any, is_in_state: Callable[[int], bool]) -> list[Any]:
+    """Return the arguments of the calls of `hash` in `key.__hash__`, or else that method's result.
+
+    A number may differ between processes if it is the result of another call, or is large, unless
+    it is part of the key's state. Such a number is left out.
+    """
+    calls = _calls_of_hash(key)
+    results = {result for argument, result in calls if type(argument) is not int}
+
+    def portable(values: Iterable[Any]) -> Iterator[Any]:
+        for value in values:
+            if type(value) in (tuple, frozenset):
+                yield type(value)(portable(value))
+            elif type(value) is not int or not may_differ(value) or is_in_state(value):
+                yield value
+
+    def may_differ(number: int) -> bool:
+        return number in results or abs(number) > _MAX_NUMBER
+
+    return list(portable([argument for argument, _ in calls] or [key.__hash__()]))
+
+
+def _calls_of_hash(key: Any) -> list[tuple[Any, int]]:
+    calls = []
+    thread = threading.get_ident()
+
+    def recorded(argument: Any, /) -> int:
+        result = _hash(argument)
+        if threading.get_ident() == thread:
+            calls.append((argument, result))
+        return result
+
+    _hash(key)  # otherwise a class that caches its hash would call `hash` for only some objects
+    with _recording:
+        former, builtins.hash = builtins.hash, recorded
+        try:
+            _hash(key)
+        finally:
+            builtins.hash = former
+    return calls
