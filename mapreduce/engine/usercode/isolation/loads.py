@@ -68,7 +68,7 @@ class Loads(ImportHook):
             and all(objects.get(place) is earlier for place, earlier in self._objects.items())
             and not any(getattr(cached, "is_cleared", False) for cached in caches)
             and max(misses, default=0) <= MAX_CALLS
-            and not any(_collects(result) for cached in caches for result in _results_of(cached))
+            and not any(_collects(result) for cached in caches for result in results_of(cached))
             and not any(saved.has_changed_objects() for saved in states)
         )
         if is_kept:
@@ -135,7 +135,7 @@ def _is_value(value: Any) -> bool:
     return issubclass(type(value), _VALUES)
 
 
-def _results_of(cached: Any) -> list[Any]:
+def results_of(cached: Any) -> list[Any]:
     """Return a cache's results, and some of its other parts. `functools` has no interface for this.
 
     In CPython, a bounded cache refers to its results, and then to a dict of its entries.

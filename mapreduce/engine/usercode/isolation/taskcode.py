@@ -21,7 +21,7 @@ from mapreduce.engine.usercode import current, stopping
 from mapreduce.engine.usercode.isolation import open_files, per_process
 from mapreduce.engine.usercode.isolation.codestate import KEPT_BYTES, CodeState
 from mapreduce.engine.usercode.isolation.input_summary import summary_of
-from mapreduce.engine.usercode.isolation.loads import Loads, spans_task
+from mapreduce.engine.usercode.isolation.loads import Loads, results_of, spans_task
 from mapreduce.engine.usercode.isolation.randomness import Randomness
 from mapreduce.engine.usercode.isolation.working_folder import current_folder, working_in
 from mapreduce.engine.usercode.settings import sending
@@ -185,10 +185,14 @@ class TaskCode:
         return uncopied
 
     def _values(self) -> Iterator[Any]:
-        """Yield the objects of the last task's variables, and the results of `per_process`."""
-        for state in (self._part or self._code, *self._loads.imports):
+        """Yield the objects of the last task's variables, `per_process` results and caches."""
+        states = self._part or self._code, *self._loads.imports
+        for state in states:
             yield from state.values()
         yield from (result.value for result in self._scope)
+        for cached in (cached for state in states for cached in state.caches):
+            if cached.cache_info().currsize:
+                yield from results_of(cached)
 
     def _users_code(self, key: _Key | None) -> tuple[object, ...]:
         if key is None:

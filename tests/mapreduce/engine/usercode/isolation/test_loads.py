@@ -1,8 +1,10 @@
 """A task that has only loaded something leaves it to the next task. All else is reset."""
 
 import contextlib
+import gc
 import os
 import sys
+import warnings
 from pathlib import Path
 
 import pytest
@@ -112,6 +114,23 @@ def test_class_that_ends_a_task_or_uses_its_context_starts_afresh(notebook, meth
     job = Job("lazy", mapper=notebook.names["Lazy"], reducers=0, task_per_file=True)
     job.run("*.txt", runner="inline")
     assert loads() == 2
+
+
+@pytest.mark.parametrize("decorator", ["functools.cache", "functools.lru_cache(maxsize=1)"])
+def test_file_in_a_cached_result_is_flushed_after_each_task(notebook, decorator):
+    notebook.cell(f"""
+        import csv, pathlib
+        @{decorator}
+        def writer():
+            return csv.writer(open("rows.csv", "a"))
+        def work(n):
+            writer().writerow([n])
+            return pathlib.Path("rows.csv").read_text().split()
+    """)
+    rows = Dataset.range(3, per_task=1).map(notebook.names["work"])
+    with warnings.catch_warnings(action="ignore", category=ResourceWarning):
+        assert rows.collect(runner="inline") == [[], ["0"], ["0", "1"]]
+        gc.collect()
 
 
 @pytest.mark.slow
