@@ -13,6 +13,7 @@ from mapreduce.data.locations import file_name
 from mapreduce.errors import JobError
 
 _VARIABLE = re.compile(r"\$\{(\w+)\}")
+_LOGIN = re.compile(r"(?:https?|ftp|ssh)://([^/?#]*)@")
 _PARTITIONS_AND_EXTENSION = re.compile(r"(?<=/)\w+=[^/=@]+(?=/)|\.\w{1,8}$")
 """Matches a path's partition folders and its extension, which decide how the file is read."""
 
@@ -37,6 +38,12 @@ class UrlVariables:
 
     def expanded(self, url: str) -> str:
         """Return the URL to open. A name that the job does not declare is left as it is."""
+        # Libraries would take the user name for the host, and show half the password as its port.
+        if any(re.search("[/?#]", self._with_values(login)) for login in _LOGIN.findall(url)):
+            raise JobError(
+                f"a variable in the login of {url!r} contains /, ? or #: percent-encode the value "
+                "for a web server, or put an FTP or SFTP password into ~/.config/fsspec instead"
+            )
         real_url = self._with_values(url)
         find = _PARTITIONS_AND_EXTENSION.findall
         if find(file_name(url)) != find(file_name(real_url)):

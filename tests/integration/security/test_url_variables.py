@@ -79,6 +79,14 @@ def test_errors_show_no_value(path, message, site, monkeypatch):
     assert SECRET not in "".join(traceback.format_exception(raised.value))
 
 
+@pytest.mark.parametrize("sign", "/?#")
+def test_password_that_would_end_the_login_is_refused_and_not_shown(sign, site):
+    url = site.replace("http://", "ftp://127.0.0.1:${SIG}@") + "/rows"
+    with pytest.raises(JobError, match=r"login of .* contains /, \? or #") as raised:
+        Dataset.read(url).count(runner="inline", env={"SIG": f"{SECRET}{sign}7"})
+    assert SECRET not in "".join(traceback.format_exception(raised.value))
+
+
 def test_cluster_reads_a_signed_link_and_stores_no_signature(site, common_cluster):
     url = site + "/rows/a.csv?sig=${SIG}"
     env = {"SIG": SECRET}
