@@ -72,7 +72,7 @@ def common(descriptions: Mapping[str, str], table: str = "") -> Schema:
                 f"{file} and the parts before it have no common type for {error}; {REMEDY}"
             ) from None
     # Parquet can't store a struct without fields, so dicts that are all empty become nulls.
-    extended = _extend_schema(_columns(table), schema)
+    extended = _extend_schema(described(table), schema)
     schema = {name: storable(kind, "null") for name, kind in extended.items()}
     return with_guesses(schema, guesses)
 
@@ -109,21 +109,17 @@ def of_table(descriptions: Iterable[str], without: Collection[str] = ()) -> str:
     """Combine the schema descriptions of a table's files. A column keeps its earliest type."""
     schema: Schema = {}
     for description in descriptions:
-        schema = _extend_schema(schema, _columns(description))
+        schema = _extend_schema(schema, described(description))
     return describe({name: kind for name, kind in schema.items() if name not in without})
 
 
 def check_fits(description: str, table: str) -> None:
     """Raise `JobError` unless a file can be added to a table as it is."""
-    own = _columns(description)
-    grown = _extend_schema(_columns(table), own)
+    own = described(description)
+    grown = _extend_schema(described(table), own)
     for name, kind in own.items():
         if kind != grown[name] and not types.is_null(kind):
             raise _misfit(name, grown[name], kind)
-
-
-def _columns(description: str) -> Schema:
-    return parse_schema(description.partition("\n")[0])
 
 
 def _extend_schema(table: Schema, new: Schema, within: str = "") -> Schema:
