@@ -27,8 +27,6 @@ _OWN_NAMES = (
 _OURS = re.compile(rf"({'|'.join(_OWN_NAMES)})(\.[0-9a-f]{{8}}\{PARTIAL})?")
 """Matches the names of the files that backups create. Other files are never read or deleted."""
 
-"""The errors for a parent folder that is not readable, and for a share that syncs no folders."""
-
 Result = TypeVar("Result")
 
 
@@ -183,6 +181,7 @@ class Folder:
     def sync(self, *folders: str) -> None:
         """Sync these local folders to disk, so that their entries survive a power failure."""
         for folder in folders if self.is_local else ():
+            # The parent folder need not be readable.
             with self._explained("synced"), suppress(PermissionError):
                 atomic.sync_if_supported(Path(self._path(folder)))
 
