@@ -82,6 +82,7 @@ def _remedy(error: Exception, context: Context) -> str:
         or package_data.remedy(error)
         or surroundings.variable_remedy(error)
         or surroundings.file_remedy(error)
+        or surroundings.gettext_remedy(error)
     )
 
 

@@ -5,6 +5,7 @@ import traceback
 from pathlib import PurePath
 
 _READS_VARIABLE = os._Environ.__getitem__.__code__
+_OF_GETTEXT = "_", "gettext", "ngettext", "pgettext", "npgettext"
 
 
 def variable_remedy(error: Exception) -> str:
@@ -31,4 +32,14 @@ def file_remedy(error: Exception) -> str:
     return (
         f"if {path!r} exists in your folder but the task runs elsewhere, send the file with "
         f"files=[{path!r}], or --file, and open mapreduce.context().file({name!r})"
+    )
+
+
+def gettext_remedy(error: Exception) -> str:
+    """Return advice if a name is missing that `gettext.install` creates, and otherwise ""."""
+    if not (isinstance(error, NameError) and error.name in _OF_GETTEXT):
+        return ""
+    return (
+        f"if your program has created {error.name} with gettext.install, tasks lack that name: "
+        "define it in each module that uses it, as in `_ = gettext.translation(...).gettext`"
     )

@@ -11,9 +11,17 @@ from importlib.machinery import ModuleSpec, SourceFileLoader
 from types import CodeType, ModuleType
 from typing import Any, NamedTuple, cast
 
+from mapreduce.engine.usercode import surroundings
 from mapreduce.engine.usercode.import_hook import ImportHook
 from mapreduce.engine.usercode.own_modules import file_guard
 from mapreduce.engine.usercode.shipping.loading import show_lines
+from mapreduce.errors import JobError
+
+_REPEATED = (
+    "each task process imports your modules again, in the folder where your program is when the "
+    "job starts: if a module uses a relative path, build that path from __file__; or pass "
+    "modules_by_value=True, so that tasks don't import the modules"
+)
 
 
 class Source(NamedTuple):
@@ -41,8 +49,14 @@ class RepeatedImports(ImportHook):
         source = self._modules.get(module.__name__)
         if source and isinstance(loader, SourceFileLoader):
             vars(loader).update(imported_source=source.text, get_code=lambda _: _code(loader))
-        with file_guard.guarded():
-            yield
+        try:
+            with file_guard.guarded():
+                yield
+        except Exception as error:
+            remedy = surroundings.gettext_remedy(error) or _REPEATED
+            if not isinstance(error, JobError) and remedy not in getattr(error, "__notes__", ()):
+                error.add_note(remedy)
+            raise
 
 
 def _code(loader: Any) -> CodeType:

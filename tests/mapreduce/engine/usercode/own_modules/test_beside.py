@@ -1,5 +1,6 @@
 """Tasks beside their program receive its arguments, sources, variables and log handlers."""
 
+import gettext
 import logging
 import sys
 from pathlib import Path
@@ -290,3 +291,24 @@ def test_file_that_stays_open_has_the_lines_of_the_program_and_of_tasks(module, 
         print("last", file=rows.file)
     first, *numbers, last = Path("rows").read_text().split()
     assert (first, sorted(numbers), last) == ("first", ["0", "1", "2"], "last")
+
+
+def test_import_that_fails_after_a_change_of_folder_names_the_remedies(module, monkeypatch):
+    Path("rate.txt").write_text("3")
+    module("rates", "import pathlib\nRATE = int(pathlib.Path('rate.txt').read_text())")
+    steps = module("steps", "from rates import RATE\ndef rate(_): return RATE")
+    Path("results").mkdir()
+    monkeypatch.chdir("results")
+    with pytest.raises(JobFailed, match="rate.txt") as raised:
+        mapped(steps.rate)
+    assert str(raised.value).count("from __file__; or pass modules_by_value=True") == 1
+    assert mapped(steps.rate, modules_by_value=True) == [3]
+
+
+@pytest.mark.parametrize("top", ["", "TITLE = _('title')"])
+def test_missing_name_of_gettext_names_the_remedy(module, monkeypatch, top):
+    monkeypatch.setattr("builtins._", str, raising=False)
+    gettext.install("shop")
+    steps = module("steps", f"{top}\ndef greet(number): return _('hello')")
+    with pytest.raises(JobFailed, match=r"gettext.install, .* `_ = gettext.translation"):
+        mapped(steps.greet)
