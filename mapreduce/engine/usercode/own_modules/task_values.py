@@ -5,10 +5,12 @@ import importlib
 from collections.abc import Callable
 from typing import TypeVar
 
+from mapreduce.engine.usercode.isolation.working_folder import current_folder, working_in
 from mapreduce.engine.usercode.own_modules import clients, value_file
 from mapreduce.engine.usercode.own_modules.env_watch import EnvWatch
 from mapreduce.engine.usercode.own_modules.result_setter import Caches
 from mapreduce.engine.usercode.own_modules.setter import Setter
+from mapreduce.engine.usercode.settings import of_python
 
 Loaded = TypeVar("Loaded")
 
@@ -30,11 +32,17 @@ class ProgramValues:
 
         Raises `JobError` if the program has changed a value that can't be sent.
         """
-        with self._env.watching():
+        # The program's own imports may have changed its folder and environment in the same way,
+        # but the program may have changed both again since.
+        variables = of_python.environment.copy()
+        with working_in(current_folder()), self._env.watching():
             loaded = load_code()
             for name in self._contents.late_modules:
                 with contextlib.suppress(Exception):  # a task that needs it reports the error
                     importlib.import_module(name)
+        is_overwritten = not variables.items() <= of_python.environment.items()
+        if is_overwritten and not self._env.reads:  # else the new values may be computed from `env`
+            of_python.set_environment(of_python.environment | variables)
         setter = Setter(self._content, self._contents, self._env.reads)
         setter.set_all()
         clients.check(self._contents)

@@ -312,3 +312,28 @@ def test_missing_name_of_gettext_names_the_remedy(module, monkeypatch, top):
     steps = module("steps", f"{top}\ndef greet(number): return _('hello')")
     with pytest.raises(JobFailed, match=r"gettext.install, .* `_ = gettext.translation"):
         mapped(steps.greet)
+
+
+def test_import_does_not_undo_a_later_change_of_folder_or_environment(module, monkeypatch):
+    monkeypatch.setenv("MODE", "")
+    steps = module("steps", """
+        import os
+        os.chdir(os.path.dirname(os.path.abspath(__file__)))
+        os.environ["MODE"] = "test"
+        def observe(_): return os.path.basename(os.getcwd()), os.environ["MODE"]
+    """)  # fmt: skip
+    Path("results").mkdir()
+    monkeypatch.chdir("results")
+    monkeypatch.setenv("MODE", "live")
+    assert mapped(steps.observe) == [("results", "live")]
+
+
+def test_import_may_compute_an_environment_variable_from_env(module, monkeypatch):
+    monkeypatch.setenv("ZONE", "test")
+    monkeypatch.setenv("URL", "")
+    steps = module("steps", """
+        import os
+        os.environ["URL"] = "https://" + os.environ["ZONE"]
+        def url(_): return os.environ["URL"]
+    """)  # fmt: skip
+    assert mapped(steps.url, env={"ZONE": "live"}) == ["https://live"]
