@@ -79,9 +79,24 @@ class Setter:
         """The slots of the tables that were left empty, because a ready flag guards them."""
 
     def set_all(self) -> None:
-        left = dict(self._contents.variables)
+        contents = self._contents
+        named = dict(contents.variables)
+        parts = *contents.context_values, *contents.closures, *contents.function_states
+        left = {*contents.unnamed, *(prefix for prefix, _ in parts)}
+        # Unpickling any value may import further modules.
+        while any(namespace(prefix) is not None for prefix in (*named, *left)):
+            self._set_named(named)
+            imported = {prefix for prefix in left if namespace(prefix) is not None}
+            left -= imported
+            for prefix in filter(imported.__contains__, contents.unnamed):
+                self._set_unnamed(prefix, namespace(prefix), contents.unnamed[prefix])
+            self._set_context_values(imported)
+            self._set_closures(imported)
+            self._set_function_states(imported)
+
+    def _set_named(self, left: dict[str, list[Slot]]) -> None:
+        """Set the variables of the imported modules, and remove their entries from `left`."""
         from_env: dict[Variable, Slot] = {}
-        # Unpickling a value may import further modules.
         while imported := [prefix for prefix in left if namespace(prefix) is not None]:
             self._from_env = env_flow.derived(self._env, self._env_reads)
             for prefix, owner in zip(imported, list(map(namespace, imported)), strict=True):
@@ -94,16 +109,10 @@ class Setter:
             self._set_postponed()
         self._merge(from_env)
         self._set_postponed()
-        for prefix, slots in self._contents.unnamed.items():
-            if (owner := namespace(prefix)) is not None:
-                self._set_unnamed(prefix, owner, slots)
-        self._set_context_values()
-        self._set_closures()
-        self._set_function_states()
 
-    def _set_context_values(self) -> None:
+    def _set_context_values(self, prefixes: set[str]) -> None:
         for (prefix, name), slot in self._contents.context_values.items():
-            variable = attributes_of(namespace(prefix)).get(name)
+            variable = attributes_of(namespace(prefix)).get(name) if prefix in prefixes else None
             box: dict[str, Any] = {}
             if type(variable) is ContextVar and self._set_if_possible(box, slot):
                 variable.set(box[name])
@@ -112,18 +121,18 @@ class Setter:
             if is_local and self._set_if_possible(box, slot):
                 vars(variable).update(box[name])
 
-    def _set_closures(self) -> None:
+    def _set_closures(self, prefixes: set[str]) -> None:
         for (prefix, index), slots in self._contents.closures.items():
-            for wrapper in wrappers(prefix)[index : index + 1]:
+            for wrapper in wrappers(prefix)[index : index + 1] if prefix in prefixes else ():
                 parts = Parts(wrapper)
                 box = dict(parts)
                 for slot in slots if self._takes_program_value(prefix[:-1]) else ():
                     if slot.key in box and self._set_if_possible(box, slot):
                         parts.write(slot.key, box[slot.key])
 
-    def _set_function_states(self) -> None:
+    def _set_function_states(self, prefixes: set[str]) -> None:
         for prefix, slot in self._contents.function_states:
-            function = namespace(prefix)
+            function = namespace(prefix) if prefix in prefixes else None
             if type(function) is not FunctionType or not self._takes_program_value(prefix[:-1]):
                 continue
             box = function_state.parts_of(function)

@@ -337,3 +337,18 @@ def test_import_may_compute_an_environment_variable_from_env(module, monkeypatch
         def url(_): return os.environ["URL"]
     """)  # fmt: skip
     assert mapped(steps.url, env={"ZONE": "live"}) == ["https://live"]
+
+
+SHOW = "import functools\n@functools.singledispatch\ndef show(value): return 'default'"
+
+
+def test_module_that_only_a_dispatch_case_imports_has_the_programs_values(notebook, module):
+    base = module("base", SHOW)
+    module("rates", "RATE = 1")
+    module("plugin", "import base\nFEE = 1\n@base.show.register\ndef of_int(_: int): return FEE")
+    notebook.cell("""
+        rates.RATE, plugin.FEE = 5, 7
+        base.show.register(str, lambda _: rates.RATE)
+        def observe(number): return base.show(number), base.show("")
+    """)
+    assert mapped(notebook.names["observe"]) == [(7, 5)] == [(base.show(0), base.show(""))]
