@@ -313,7 +313,8 @@ def namespace(prefix: str) -> Any:
     if not isinstance(owner, ModuleType) or isinstance(owner, SentModule):
         return None
     for step in filter(None, path.split(".")):
-        if not issubclass(type(owner := attributes_of(owner).get(step)), type | FunctionType):
+        owner = function_in(attributes_of(owner).get(step))
+        if not issubclass(type(owner), type | FunctionType):
             return None
     return owner
 

@@ -379,8 +379,12 @@ def f(word='b', ids={}): return ids.setdefault(word, len(ids))""",
         """class Words:
     def id_of(self, word='b', ids={}): return ids.setdefault(word, len(ids))
 def f(*word): return Words().id_of(*word)""",
+        """class Words:
+    @staticmethod
+    def id_of(word='b', ids={}): return ids.setdefault(word, len(ids))
+def f(*word): return Words.id_of(*word)""",
     ],
-    ids=["positional", "keyword", "decorated", "method"],
+    ids=["positional", "keyword", "decorated", "method", "static method"],
 )
 def test_mutable_default_has_the_entries_that_the_program_has_added(notebook, source):
     assert in_task_of(notebook, source, "m.f('a'), m.f('b')") == 1
@@ -398,6 +402,15 @@ def _(value: float): return "replaced"
 def f(): return [show(value) for value in (None, "a", 1, 0.5)], CALLS"""
     change = "m.show.register(int, lambda _: 'int'), m.show.register(float, repr)"
     assert in_task_of(notebook, source, change) == (["default", "own", "int", "0.5"], ["a"])
+
+
+def test_case_that_the_program_has_registered_for_a_method(notebook):
+    source = """import functools
+class Printer:
+    @functools.singledispatchmethod
+    def show(self, value): return "default"
+def f(): return Printer().show(1)"""
+    assert in_task_of(notebook, source, "m.Printer.show.register(int, lambda *_: 'int')") == "int"
 
 
 def test_default_argument_keeps_its_object_if_the_variable_is_rebound(notebook):
