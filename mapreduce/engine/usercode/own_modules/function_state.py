@@ -3,7 +3,9 @@
 import inspect
 from collections import deque
 from types import FunctionType, MappingProxyType
-from typing import Any
+from typing import Any, NoReturn
+
+from mapreduce.engine.usercode.stopping import stop
 
 _COLLECTIONS = list, dict, set, deque
 
@@ -42,3 +44,12 @@ def put(function: Any, label: str, value: Any) -> None:
         inner.__defaults__ = tuple(value if at == int(key) else old for at, old in defaults)
     else:
         inner.__kwdefaults__[key] = value
+
+
+def refuse(place: str, kind: str, /, *arguments: Any, **keywords: Any) -> NoReturn:
+    """Stand in for a case that can't be pickled."""
+    stop(
+        f"the program has registered a case of {place.replace(':', '.')} for {kind}, which can't "
+        "be pickled for tasks: create its locks and connections in a function with "
+        "@mapreduce.per_process"
+    )

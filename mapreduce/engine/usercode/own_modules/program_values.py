@@ -7,6 +7,7 @@ variable without its name, as with `getattr`, so the others are written too if t
 import abc
 import argparse
 import contextvars
+import functools
 import math
 import os
 import pickle
@@ -22,6 +23,7 @@ from mapreduce.engine.usercode.own_modules import (
     cached_results,
     clients,
     collector,
+    function_state,
     holders,
     trees,
     value_file,
@@ -93,7 +95,7 @@ def write(
     function_states = [
         (prefix, part)
         for prefix, label, value in search.function_states()
-        if (part := writer.write_optional(label, prefix + label, value, math.inf))
+        if (part := writer.write_function_state(label, prefix, value))
     ]
     offset = file.tell()
     contents = Contents(
@@ -293,6 +295,14 @@ class _Writer:
         slot = self.slot(name, place, value)
         self.write_pickles()
         return slot
+
+    def write_function_state(self, label: str, prefix: str, value: Any) -> Slot | None:
+        """Write a part of a function's state. A case that can't be sent fails if it is called."""
+        slot = self.write_optional(label, prefix + label, value, math.inf)
+        if slot or not function_state.is_case(label):
+            return slot
+        refusing = functools.partial(function_state.refuse, prefix[:-1], value[0].__qualname__)
+        return self.write_optional(label, prefix + label, (value[0], refusing), math.inf)
 
     def write_closure(self, prefix: str, wrapper: FunctionType) -> list[Slot]:
         """Write all data in a closure, or none, because a flag may guard an unpicklable part."""

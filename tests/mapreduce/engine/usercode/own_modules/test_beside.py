@@ -352,3 +352,15 @@ def test_module_that_only_a_dispatch_case_imports_has_the_programs_values(notebo
         def observe(number): return base.show(number), base.show("")
     """)
     assert mapped(notebook.names["observe"]) == [(7, 5)] == [(base.show(0), base.show(""))]
+
+
+def test_dispatch_case_that_cannot_be_pickled_fails_only_if_it_is_called(notebook, module):
+    base = module("base", SHOW)
+    notebook.cell("""
+        import threading
+        lock = threading.Lock()
+        base.show.register(int, lambda _: lock.locked())
+    """)
+    assert mapped(lambda _: base.show("")) == ["default"]
+    with pytest.raises(JobFailed, match=r"a case of base.show for int, which can't be pickled"):
+        mapped(base.show)
