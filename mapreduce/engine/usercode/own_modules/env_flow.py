@@ -220,6 +220,8 @@ class _Flow:
             match node:
                 case ast.Name(name, ast.Store()):
                     yield name
+                case ast.FunctionDef(name) | ast.AsyncFunctionDef(name) | ast.ClassDef(name):
+                    yield name
                 case ast.Attribute(ctx=ast.Store()) | ast.Subscript(ctx=ast.Store()):
                     yield from self._places_of(ast.unparse(node), module)
                 case ast.Expr(ast.Call(function)):

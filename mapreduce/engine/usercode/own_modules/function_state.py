@@ -1,13 +1,11 @@
-"""What a program can add to an imported function: mutable defaults, and `singledispatch` cases."""
+"""The state of an imported function: its default arguments and its `singledispatch` cases."""
 
 import inspect
-from collections import deque
 from types import FunctionType, MappingProxyType
 from typing import Any, NoReturn
 
+from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.engine.usercode.stopping import stop
-
-_COLLECTIONS = list, dict, set, deque
 
 
 def parts_of(function: FunctionType) -> dict[str, Any]:
@@ -16,9 +14,7 @@ def parts_of(function: FunctionType) -> dict[str, Any]:
     positional = dict(enumerate(getattr(inner, "__defaults__", None) or ()))
     defaults = positional | (getattr(inner, "__kwdefaults__", None) or {})
     parts: dict[str, Any] = {
-        f"default {key}": value
-        for key, value in defaults.items()
-        if isinstance(value, _COLLECTIONS)
+        f"default {key}": value for key, value in defaults.items() if _is_data(value)
     }
     if type(registry := vars(function).get("registry")) is MappingProxyType:
         for kind, case in registry.items():
@@ -26,6 +22,13 @@ def parts_of(function: FunctionType) -> dict[str, Any]:
             place = f"{getattr(case, '__module__', '')} {getattr(case, '__name__', '')} {line}"
             parts[f"case {kind.__module__} {kind.__qualname__} {place}"] = kind, case
     return parts
+
+
+def _is_data(value: Any) -> bool:
+    """Return False for code, and for a library's object that has an identity, like a sentinel."""
+    kind: Any = type(value)
+    has_contents = value is None or kind.__hash__ is not object.__hash__ or is_own(kind.__module__)
+    return has_contents and not callable(value)
 
 
 def is_case(label: str) -> bool:

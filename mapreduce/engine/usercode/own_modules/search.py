@@ -221,7 +221,8 @@ class Search(Walk):
         for prefix in sorted({f"{f.__module__}:{f.__qualname__}." for f in imported}):
             if type(function := namespace(prefix)) is FunctionType:
                 for label, value in function_state.parts_of(function).items():
-                    if id(value) not in self._variables_by_id:  # else see `holders`
+                    # `holders` replaces the mutable objects that are also in variables.
+                    if type(value) in IMMUTABLE or id(value) not in self._variables_by_id:
                         yield prefix, label, value
 
     def subclasses(self) -> list[type]:

@@ -135,6 +135,9 @@ class Setter:
             function = namespace(prefix) if prefix in prefixes else None
             if type(function) is not FunctionType or not self._takes_program_value(prefix[:-1]):
                 continue
+            owner = prefix.removesuffix("__init__.")
+            if owner != prefix and any(place.startswith(owner) for place in self._from_env):
+                continue  # The defaults of a dataclass's constructor are the class's attributes.
             box = function_state.parts_of(function)
             is_needed = (slot.key in box) != function_state.is_case(slot.key)
             if is_needed and self._set_if_possible(box, slot):

@@ -364,3 +364,39 @@ def test_dispatch_case_that_cannot_be_pickled_fails_only_if_it_is_called(noteboo
     assert mapped(lambda _: base.show("")) == ["default"]
     with pytest.raises(JobFailed, match=r"a case of base.show for int, which can't be pickled"):
         mapped(base.show)
+
+
+def test_defaults_are_those_of_the_programs_import(module):
+    settings = module("settings", "LIMIT = 1\nUNIT = None")
+    settings.LIMIT, settings.UNIT = None, "kg"
+    steps = module("steps", """
+        import dataclasses, uuid, settings
+        class Vocabulary:
+            def __init__(self): self.words = []
+        @dataclasses.dataclass
+        class Order:
+            unit: str = settings.UNIT
+            lines: list = dataclasses.field(default_factory=list)
+        def observe(_, limit=settings.LIMIT, known=Vocabulary(), *, run=uuid.uuid4()):
+            return limit, known.words, run, dataclasses.astuple(Order())
+    """)  # fmt: skip
+    steps.observe(0)[1].append("a")
+    assert mapped(steps.observe) == [steps.observe(0)]
+
+
+def test_defaults_from_env_are_the_tasks_own(module, monkeypatch):
+    monkeypatch.setenv("ZONE", "test")
+    steps = module("steps", """
+        import dataclasses, os
+        ZONE = os.environ["ZONE"]
+        @dataclasses.dataclass
+        class Base:
+            zone: str = ZONE
+        @dataclasses.dataclass
+        class Options(Base): ...
+        if True:
+            def inner(zone=ZONE): return zone
+        def direct(zone=os.getenv("ZO" + "ne".upper())): return zone
+        def observe(_): return Base().zone, Options().zone, inner(), direct()
+    """)  # fmt: skip
+    assert mapped(steps.observe, env={"ZONE": "live"}) == [("live",) * 4]
