@@ -67,8 +67,19 @@ class Receiver:
                 end = os.fstat(file.fileno()).st_size  # Tasks may write faster than this reads.
                 while self._offsets[path] < end and (line := file.readline()).endswith(b"\n"):
                     self._offsets[path] += len(line)
-                    record = _decoded(line)
-                    logging.getLogger(record.name).handle(record)
+                    _handle(*_decoded(line))
+
+
+def _handle(record: logging.LogRecord, applied: list[str]) -> None:
+    """Do what `Logger.handle` does, but skip the filters that the task has `applied` already."""
+    logger, others = logging.getLogger(record.name), logging.Filterer()
+    others.filters = [rule for rule in logger.filters if _name_of(rule) not in applied]
+    if not logger.disabled and (result := others.filter(record)):
+        logger.callHandlers(result if isinstance(result, logging.LogRecord) else record)
+
+
+def _name_of(rule: object) -> str:
+    return str(getattr(rule, "__qualname__", type(rule).__qualname__))
 
 
 @contextlib.contextmanager
@@ -97,7 +108,7 @@ def sent_to(destination: Destination, env: Mapping[str, str]) -> Iterator[None]:
                 if record.levelno >= handler.level and not is_copy(handler, parent.name):
                     handler.handle(record)
         try:
-            os.write(descriptor, _encoded(record, env))
+            os.write(descriptor, _encoded(record, [*map(_name_of, logger.filters)], env))
         except Exception:  # Like any handler, this one reports a bad format or a full disk.
             logging.Handler().handleError(record)
 
@@ -126,7 +137,7 @@ def _described(handler: logging.Handler) -> tuple[str, str]:
     return type(handler).__name__, getattr(handler, "baseFilename", "terminal" * is_standard)
 
 
-def _encoded(record: logging.LogRecord, env: Mapping[str, str]) -> bytes:
+def _encoded(record: logging.LogRecord, filters: list[str], env: Mapping[str, str]) -> bytes:
     """Encode a record's attributes as strings, and also as pickles if they are other objects."""
     fields = vars(record) | ({"msg": record.getMessage()} if record.args else {})
     if record.exc_info:
@@ -139,12 +150,12 @@ def _encoded(record: logging.LogRecord, env: Mapping[str, str]) -> bytes:
             if type(value) is not str and fields[name] == text:
                 with contextlib.suppress(Exception):  # an object's own methods may raise anything
                     pickles[name] = base64.b64encode(pickle.dumps(value)).decode()
-    return json.dumps([fields, pickles], default=str).encode() + b"\n"
+    return json.dumps([fields, pickles, filters], default=str).encode() + b"\n"
 
 
-def _decoded(line: bytes) -> logging.LogRecord:
-    fields, pickles = json.loads(line)
+def _decoded(line: bytes) -> tuple[logging.LogRecord, list[str]]:
+    fields, pickles, filters = json.loads(line)
     for name, pickled in pickles.items():
         with contextlib.suppress(Exception):  # an object's own methods may raise anything
             fields[name] = pickle.loads(base64.b64decode(pickled))
-    return logging.makeLogRecord(fields)
+    return logging.makeLogRecord(fields), filters

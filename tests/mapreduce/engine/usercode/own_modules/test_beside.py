@@ -400,3 +400,23 @@ def test_defaults_from_env_are_the_tasks_own(module, monkeypatch):
         def observe(_): return Base().zone, Options().zone, inner(), direct()
     """)  # fmt: skip
     assert mapped(steps.observe, env={"ZONE": "live"}) == [("live",) * 4]
+
+
+def test_each_filter_of_a_logger_sees_a_tasks_record_once(module, caplog, monkeypatch):
+    log = logging.getLogger("filtered")
+    monkeypatch.setattr(log, "filters", [])
+    steps = module("steps", """
+        import contextvars, logging
+        log, item = logging.getLogger("filtered"), contextvars.ContextVar("item", default=None)
+        def tag(record):
+            record.msg = f"[{item.get()}] {record.msg}"
+            return True
+        log.addFilter(tag)
+        def work(number):
+            item.set(number)
+            log.warning("odd")
+            log.warning("noise")
+    """)  # fmt: skip
+    log.addFilter(lambda record: "noise" not in record.msg)
+    mapped(steps.work)
+    assert caplog.messages == ["[0] odd"]
