@@ -3,22 +3,23 @@
 The place of a variable is written like "package.module:Class.attribute".
 """
 
+import contextlib
 import functools
 import itertools
 import sys
 from abc import ABCMeta
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from enum import Enum
-from types import BuiltinFunctionType, CodeType, FunctionType, ModuleType
+from types import BuiltinFunctionType, CodeType, FunctionType, ModuleType, SimpleNamespace
 from typing import Any
 
 from mapreduce.engine.usercode.own_modules import function_state, holders, writes
 from mapreduce.engine.usercode.shipping import lazy_imports
 from mapreduce.engine.usercode.shipping.loading import SentModule
 from mapreduce.engine.usercode.shipping.ownership import is_own
-from mapreduce.engine.usercode.shipping.pickling import own_modules
-from mapreduce.engine.usercode.walk import Space, Walk, attributes_of, function_in
+from mapreduce.engine.usercode.shipping.pickling import dump_value, own_modules
+from mapreduce.engine.usercode.walk import Space, Walk, attributes_of, cache_in, function_in
 from mapreduce.values.snapshots import IMMUTABLE
 
 _CALLED_WITHOUT_NAME = {"__call__", "__enter__", "__getattr__", "setup", "map", "reduce"}
@@ -36,7 +37,7 @@ class Search(Walk):
     Only variables of the modules for which `is_imported` is True are found.
     """
 
-    def __init__(self, code: Iterable[Any], is_imported: Callable[[str], bool]) -> None:
+    def __init__(self, code: Collection[Any], is_imported: Callable[[str], bool]) -> None:
         super().__init__()
         self._is_imported = functools.cache(is_imported)
         self._looked_up: set[str] = set()
@@ -51,6 +52,8 @@ class Search(Walk):
         """The modules, classes and objects to search, by the prefix of their attributes' places."""
         self._prefixes_of: dict[Space, str] = {}
         self._found: set[str] = set()
+        self._pickled = set(map(id, code))
+        """The ids of the definitions for which all code in their pickles has been entered."""
         for root in code:
             self.enter(root)
             if not isinstance(root, ModuleType) and self._has_imported(root.__module__):
@@ -72,7 +75,22 @@ class Search(Walk):
         if self._has_imported(name := attributes_of(module).get("__name__")):
             self._search(f"{name}:", module)
 
+    def _enter_pickled(self, definition: Any) -> None:
+        """Enter the code that is sent with a function or class of the script, such as a hook."""
+
+        def meet(part: Any) -> Any:
+            if issubclass(type(part), _CODE) or cache_in(part):
+                self._pickled.add(id(part))
+                self.enter(part)
+            return NotImplemented
+
+        if id(definition) not in self._pickled:
+            with contextlib.suppress(Exception):  # an object's own methods may raise anything
+                dump_value(definition, SimpleNamespace(write=lambda data: None), meet, set())
+
     def _visit_class(self, kind: type) -> None:
+        if kind.__module__ == "__main__":
+            self._enter_pickled(kind)
         if not self._has_imported(kind.__module__):
             return
         if "<locals>" not in kind.__qualname__ and not issubclass(kind, Enum):
@@ -86,7 +104,9 @@ class Search(Walk):
     def _visit_function(self, function: FunctionType) -> None:
         if is_own(module := function.__globals__.get("__name__", "")):
             lazy_imports.resolve([function])
-        if self._has_imported(module):
+        if module == "__main__":
+            self._enter_pickled(function)
+        elif self._has_imported(module):
             self.enter(sys.modules[module])
             self._enter_held(function)
             prefix = f"{function.__module__}:{function.__qualname__}."

@@ -299,7 +299,7 @@ def test_import_that_fails_after_a_change_of_folder_names_the_remedies(module, m
     steps = module("steps", "from rates import RATE\ndef rate(_): return RATE")
     Path("results").mkdir()
     monkeypatch.chdir("results")
-    with pytest.raises(JobFailed, match="rate.txt") as raised:
+    with pytest.raises(JobFailed, match=r"rate\.txt") as raised:
         mapped(steps.rate)
     assert str(raised.value).count("from __file__; or pass modules_by_value=True") == 1
     assert mapped(steps.rate, modules_by_value=True) == [3]
@@ -420,3 +420,17 @@ def test_each_filter_of_a_logger_sees_a_tasks_record_once(module, caplog, monkey
     log.addFilter(lambda record: "noise" not in record.msg)
     mapped(steps.work)
     assert caplog.messages == ["[0] odd"]
+
+
+def test_module_that_only_a_hook_of_the_script_uses_has_the_programs_values(notebook, module):
+    steps = module("steps", "HOOKS = []\ndef run(_): return [hook() for hook in HOOKS]")
+    for name in ("rates", "fees", "taxes"):
+        module(name, "VALUE = 1\nclass Table:\n    def get(self): return VALUE").VALUE = 5
+    notebook.cell("""
+        class Fee:
+            def __call__(self): return fees.VALUE
+        table = taxes.Table()
+        def rate(): return rates.VALUE
+        steps.HOOKS += lambda: rate(), Fee(), lambda: table.get()
+    """)
+    assert mapped(steps.run) == [[5, 5, 5]]
