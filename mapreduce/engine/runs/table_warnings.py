@@ -76,7 +76,7 @@ def lacking(table: str, old: Collection[str], new: Collection[str]) -> Iterator[
 
 
 def check_first_lines(
-    table: str, old: str, new: str, form: Any, *, may_lack: bool, may_guess: bool
+    table: str, old: str, new: str, names: list[str], form: Any, *, may_lack: bool, may_guess: bool
 ) -> Iterator[str]:
     """Yield a warning if new CSV or TSV files have their columns in another order than the table.
 
@@ -84,7 +84,8 @@ def check_first_lines(
     raises if the table seems to have another delimiter.
 
     `old` and `new` are the first lines of an existing and a new file, and `form` is the output
-    format. The column order of dict rows is not compared, because they are reordered later.
+    format. `names` are the fields of all new dict rows, of which `new` may list only some. Their
+    order is not compared, because the columns are reordered later.
     With `may_lack`, trailing columns may be missing, as when an old partition is rewritten.
     """
     delimiter = form.reads_back().separator
@@ -94,9 +95,10 @@ def check_first_lines(
         next(csv.reader([line], delimiter=delimiter, quotechar=quote)) for line in (old, new)
     )
     remedy = "give the format the table's header and delimiter, with new columns last"
-    is_unsplit = len(old_fields) == 1 < len(new_fields) and old_fields[0] not in new_fields
+    shares_no_name = old_fields and set(old_fields).isdisjoint(new_fields + names)
+    is_unsplit = shares_no_name and len(old_fields) == 1 < len(new_fields)
     is_whole_row = old.count('"') % 2 == 0  # a quoted field may continue on the next line
-    is_unrelated = form.has_header and old_fields and set(old_fields).isdisjoint(new_fields)
+    is_unrelated = form.has_header and shares_no_name
     if is_unrelated or (may_guess and is_unsplit and is_whole_row and re.search(r"[^\w.-]", old)):
         raise JobError(
             f"the new files of the table {table} would begin with {shown(new)}, and an older one "

@@ -146,6 +146,7 @@ def _compare_first_lines(
             str(folder),
             _first_line(name, folder.read(name)),
             _first_line(part.name, folder.read_part(part)),
+            _new_names(spec, parts),
             formats.writing(spec.output_format),
             may_lack=spec.overwrite_partitions,
             may_guess=bool(delimiter_record(spec)) and _DELIMITER not in (folder.summary() or {}),

@@ -135,3 +135,15 @@ def test_append_warns_about_a_table_file_that_no_job_wrote(tmp_path, capsys):
     (tmp_path / "merged.2024.csv").write_text("a\n1\n")
     rows.write(tmp_path, **how)
     assert "merged.2024.csv, which no job has written" in capsys.readouterr().err
+
+
+@pytest.mark.slow
+def test_append_works_if_the_first_task_has_only_new_fields(tmp_path):
+    how = {"format": "csv", "append": True, "runner": "inline"}
+    Dataset.from_items([{"a": 1, "b": 2}]).write(tmp_path, **how)
+    Dataset.from_items([{"error": "late"}, {"a": 3, "b": 4}], per_task=1).write(tmp_path, **how)
+    assert sorted(part.read_text() for part in tmp_path.glob("part-*")) == [
+        "a,b\n1,2\n",
+        "a,b,error\n,,late\n",
+        "a,b,error\n3,4,\n",
+    ]
