@@ -611,7 +611,8 @@ def _compile_steps(
         return specs[index].label(index)
 
     edges = graph.edges_of(steps, inputs, label)
-    numbers = {mapper: at for at, mapper in enumerate(graph.mappers_of(steps, inputs)[1:], 1)}
+    mappers = graph.mappers_of(steps, inputs)[1:]
+    numbers = {graph.key_of(mapper): at for at, mapper in enumerate(mappers, 1)}
     lists = items.paths_of(steps, inputs)
     files: dict[InputSpec, int] = {}
     results: dict[int, ResultParts] = {}
@@ -624,7 +625,7 @@ def _compile_steps(
     def read(step: Step, edge: graph.Edge) -> Read:
         input_mapper = edge.input.mapper
         mapper = step.mapper if input_mapper is None else input_mapper
-        number = 0 if input_mapper is None else numbers[input_mapper]
+        number = 0 if input_mapper is None else numbers[graph.key_of(input_mapper)]
         if edge.step is not None:
             _check_tables(mapper, INTERMEDIATE_FORMAT)
             return Read(step=edge.step, mapper=number)

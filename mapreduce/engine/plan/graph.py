@@ -6,7 +6,7 @@ A job's specification is plain data, so it uses indexes (see `mapreduce.engine.p
 import dataclasses
 import graphlib
 import itertools
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from mapreduce.api import JOB_INPUTS, Input, Step, inputs_in
@@ -67,8 +67,17 @@ def mappers_of(steps: Sequence[Step], job_inputs: Sequence[Input]) -> tuple[Any,
     that must not change the indexes of the other mappers.
     """
     inputs = [*(source for step in steps for source in inputs_in(step.inputs)), *job_inputs]
-    mappers = dict.fromkeys(source.mapper for source in inputs if source.mapper is not None)
-    return (steps[0].mapper, *mappers)
+    mappers = {key_of(item.mapper): item.mapper for item in inputs if item.mapper is not None}
+    return (steps[0].mapper, *mappers.values())
+
+
+def key_of(mapper: object) -> Hashable:
+    """Return a dict key for a mapper, even for an unhashable one such as a dataclass instance."""
+    try:
+        hash(mapper)
+    except TypeError:
+        return id(mapper)
+    return mapper
 
 
 def _edges(

@@ -3,6 +3,7 @@
 The test suite that all runners share also runs such jobs.
 """
 
+import dataclasses
 import gc
 import random
 from collections import defaultdict
@@ -13,7 +14,7 @@ import pytest
 from click.testing import CliRunner
 
 from dynamo.cli.mapreduce import main
-from mapreduce import JOB_INPUTS, Executable, Input, Job, Mapper, Step
+from mapreduce import JOB_INPUTS, Executable, Input, Items, Job, Mapper, Step
 from mapreduce.data.inputs import InputSpec
 from mapreduce.engine.plan.plan import ExecutionPlan
 from mapreduce.engine.plan.specs import Code, JobSpec, Read, StepSpec
@@ -206,3 +207,15 @@ def test_decoded_job_spec_with_invalid_step_inputs_is_refused(reads, message):
     spec = JobSpec(name="job", inputs=(InputSpec("/in"),), output="/out", steps=steps)
     with pytest.raises(JobError, match=message):
         checks.check_spec(msgspec.msgpack.decode(msgspec.msgpack.encode(spec), type=JobSpec))
+
+
+def test_input_may_have_an_unhashable_mapper():
+    @dataclasses.dataclass
+    class Tagged:
+        tag: str
+
+        def __call__(self, number):
+            yield self.tag, number
+
+    inputs = Input(Items([1, 2]), mapper=Tagged("a")), Input(Items([5]), mapper=Tagged("b"))
+    assert dict(Job("tags", reducer="sum").run(*inputs, runner="inline")) == {"a": 3, "b": 5}
