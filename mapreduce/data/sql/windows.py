@@ -88,11 +88,12 @@ def _decide_in_window(window: Node, name: str) -> None:
     counts_rows = "_ROWS" in window["start"] + window["end"]
     if counts_rows and window["exclude_clause"] in ("GROUP", "TIES"):
         raise ValueError("EXCLUDE GROUP and EXCLUDE TIES need a RANGE or GROUPS frame")
-    if counts_rows or name in _WITHOUT_FRAME:
+    has_own_order = bool(_own_orders(window))  # With it, even `lag` sees only its frame.
+    if counts_rows or (name in _WITHOUT_FRAME and not has_own_order):
         window["orders"] = by_position
-        if not _own_orders(window):
+        if not has_own_order:
             return
-    elif not _BY_ORDER.fullmatch(name):
+    elif not (name in _WITHOUT_FRAME or _BY_ORDER.fullmatch(name)):
         return
     if name == "any_value" and not (window["distinct"] or "filter_expr" in window):
         window |= _FIRST_NOT_NULL

@@ -111,6 +111,12 @@ def test_the_default_of_lag_is_not_rounded_in_a_group_of_whole_numbers():
     assert results("lag(x, 1, p) over (partition by k)", k="ab", **prices) == prices["p"]
 
 
+def test_an_order_among_the_arguments_applies_to_the_whole_group():
+    columns = {"k": "aaaa", "x": [2, 3, 1, 3]}
+    assert results("row_number(order by x desc) over (partition by k)", **columns) == [3, 1, 4, 2]
+    assert results("lag(x order by x) over (partition by k)", **columns) == [1, 2, None, 3]
+
+
 def test_none_and_reordered_dicts_fit_a_key():
     days = [date(2024, 1, 1), None, date(2024, 5, 1)]
     assert results("count(*) over (partition by year(day))", day=days) == [2, 1, 2]
