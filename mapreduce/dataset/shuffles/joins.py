@@ -71,6 +71,7 @@ class Tag(InJoin, MakesKeys):
     sends_keys: bool = False
     """True for the left side of a join whose results need the left keys; see `left_keys`."""
     on_tables = OnTables.GAINS
+    compares = ONLY_NAMES  # an earlier operation has made the keys
 
     @property
     def label(self) -> str:
@@ -305,6 +306,7 @@ class SmallSide(ExpectPairs, InJoin):
     """Prepares a join's small side for broadcast, dropping NaN keys, which can't match."""
 
     on_tables = OnTables.GAINS
+    compares = ONLY_NAMES  # an earlier operation has made the keys
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         for item in items:

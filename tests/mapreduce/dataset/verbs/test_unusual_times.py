@@ -183,6 +183,18 @@ def test_unrepresentable_time_can_be_copied_dropped_or_converted(source):
         assert len(harmless.map(str).collect(**HERE)) == 2
 
 
+@pytest.mark.parametrize("broadcast", [True, False])
+def test_join_copies_an_unrepresentable_time_unless_it_is_the_key(broadcast):
+    rows, numbers = in_files(FAR), Dataset.from_items([{"n": 0}, {"n": 1}])
+    for left, right in (rows, numbers), (numbers, rows):
+        joined = left.join(right, on="n", broadcast=broadcast)
+        assert joined.to_arrow(**HERE).sort_by("n")["at"] == FAR["at"]
+        with pytest.raises(JobError, match=REFUSAL):
+            joined.map(str).count(**HERE)
+    with pytest.raises(JobError, match=REFUSAL):
+        rows.join(rows.drop("n"), on="at", broadcast=broadcast).count(**HERE)
+
+
 def test_nanoseconds_without_pandas_are_only_copied(monkeypatch):
     rows = in_files(DURATIONS)
     monkeypatch.setitem(sys.modules, "pandas", None)
