@@ -53,6 +53,8 @@ def sql_complaint(
                 if complaint:
                     return complaint
             distinct = list(map(operation.columns_after, distinct))
+            if operation.may_change:  # even the function of a filter may add a field
+                distinct = [UNKNOWN]
         after[node] = distinct
     return ""
 

@@ -382,6 +382,15 @@ def test_limit_and_take_fail_only_if_no_file_has_a_field(format):
         misspelt.limit(1).write("out.jsonl", **HERE)
 
 
+def test_take_accepts_a_field_that_the_function_of_a_filter_adds():
+    def is_scored(row):
+        row["score"] = 2 * row["price"]
+        return True
+
+    high = table(price=[1, 2]).filter(is_scored).filter("score > 2")
+    assert high.take(1, **HERE) == [{"price": 2, "score": 4}]
+
+
 def survey(answer=2):
     """Return a row for each combination of missing values among seven answers.
 
