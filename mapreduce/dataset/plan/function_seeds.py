@@ -48,11 +48,14 @@ class FunctionSeeds:
 
     def __init__(self, operations: Sequence[Operation]) -> None:
         self._seeds = randomness.of_running_task()
+        self._occupied: set[int] = set()
         if self._seeds and (drawing := with_functions(operations)):
             # The task's own seed serves the functions that have no stream, or that draw late.
-            plain = (op for op in drawing if not _has_stream(op) and _names_generator(op))
-            self._seeds.follow(next(plain, drawing[0]).first_seeds.seeds)
-        self._occupied: set[int] = set()
+            plain = [op for op in drawing if not _has_stream(op) and _names_generator(op)]
+            self._seeds.follow((plain or drawing)[0].first_seeds.seeds)
+            if following := [op for op in plain if _reserves_generators(op)]:
+                named = NamedGenerators(functions_in(following))
+                self._occupied = {id(rng) for rng in self._seeds.generators() if rng in named}
         self._functions: list[_Seeded] = []
         self._labels_hash = 0
         self._first_item_hash: int | None = None
@@ -109,6 +112,15 @@ def with_functions(operations: Iterable[Operation]) -> list[MayDraw]:
 def _names_generator(operation: Operation) -> bool:
     named = NamedGenerators(functions_in([operation]))
     return bool(named.objects()) or any(module in named for module in randomness.modules())
+
+
+def _reserves_generators(operation: MayDraw) -> bool:
+    """Return whether streams must not leave their states in the generators of a plain function.
+
+    The function would continue such a stream, which repeats its numbers in every action. Jobs
+    without seeds keep their former numbers, and an async function may draw during a swap.
+    """
+    return bool(operation.first_seeds.seeds) and not isinstance(operation, Awaited)
 
 
 def _has_stream(operation: Operation) -> TypeGuard[Call]:

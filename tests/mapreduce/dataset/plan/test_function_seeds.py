@@ -96,6 +96,14 @@ def test_later_function_that_draws_changes_no_earlier_number_and_repeats_none(na
     assert len({row[field] for row in noisy for field in ("x", "noise")}) == 2 * COUNT
 
 
+def test_key_function_that_draws_changes_no_earlier_number_and_draws_anew_in_each_pipeline():
+    rows = Dataset.range(COUNT, per_task=COUNT).map(with_number)
+    before = numbers_in(rows)
+    first, second = (rows.sort(lambda _: draw()) for _ in range(2))
+    assert collected(first) != collected(second)
+    assert numbers_in(first) == numbers_in(second) == before
+
+
 def test_generator_has_its_own_numbers_even_if_it_first_yields_without_drawing():
     rows = NUMBERS.flat_map(yielding_late)
     assert numbers_in(rows.map(with_noise)) == numbers_in(rows)
