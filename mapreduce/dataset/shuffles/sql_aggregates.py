@@ -12,7 +12,7 @@ from mapreduce.data.formats.wanted import Wanted
 from mapreduce.data.sql.expression import GROUP
 from mapreduce.data.sql.paths import lower
 from mapreduce.dataset.base.fields import Field, function_of
-from mapreduce.dataset.base.operations import Items, OnTables, Operation, label_of
+from mapreduce.dataset.base.operations import Items, MayDraw, OnTables, Operation, label_of
 from mapreduce.dataset.shuffles import aggregation
 from mapreduce.dataset.shuffles.aggregation import Asked, FinalRows, Key, PartialRows
 from mapreduce.dataset.shuffles.sql_groups import Group, OverGroups, flattened
@@ -42,7 +42,7 @@ def operations_for(key: Key, results: Mapping[str, Asked]) -> tuple[Operation, O
 
 
 @frozen
-class SqlAggregates(OverGroups, WithColumns):
+class SqlAggregates(OverGroups, WithColumns, MayDraw):
     """Yields a row for each group, with its key, its statistics and its SQL aggregates."""
 
     partial: PartialRows
@@ -53,6 +53,10 @@ class SqlAggregates(OverGroups, WithColumns):
     @property
     def label(self) -> str:
         return label_of("aggregate", *self.results)
+
+    @property
+    def functions(self) -> tuple[object, ...]:
+        return tuple(column.of for column in self.partial.columns)
 
     @property
     def may_change(self) -> bool:

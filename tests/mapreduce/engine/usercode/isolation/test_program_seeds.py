@@ -87,11 +87,13 @@ def test_generators_with_one_seed_do_not_confuse_their_datasets():
     [
         lambda items, draw: items.mean(draw, runner="inline"),
         lambda items, draw: numbers(items.top(9, draw)),
+        lambda items, draw: str(numbers(items.aggregate(None, n="count(*)", x=(draw, "sum")))),
     ],
-    ids=["mean", "top"],
+    ids=["mean", "top", "beside SQL"],
 )
-def test_repeats_of_a_summary_differ(compute):
-    items = Dataset.range(30).map(abs)
+@pytest.mark.parametrize("first", [abs, lambda _: random.random()], ids=["plain", "drawing"])
+def test_repeats_of_a_summary_differ(compute, first):
+    items = Dataset.range(30).map(first)
     assert len({compute(items, lambda _: random.random()) for _ in range(3)}) == 3
 
 
