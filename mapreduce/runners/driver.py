@@ -41,7 +41,6 @@ from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.events import AttemptId, JobState
 from mapreduce.engine.usercode.shipping import modules, sidefiles
 from mapreduce.errors import JobError, JobFailed
-from mapreduce.features import reuse
 from mapreduce.features.checks import check_spec
 from mapreduce.features.outcomes import FullResult
 from mapreduce.features.report.reporter import FullReporter
@@ -264,8 +263,10 @@ class Driver:
             return lifecycle.Answer(request, error=error)
 
     def _take_fingerprints(self, query: Query | None = None) -> FullResult:
+        from mapreduce.features.reuse import effects  # few runs need it
+
         name = f"{self.run.id}.code"
-        subjob_spec, task_spec = reuse.effects.fingerprinting(self.run, name, query, self._began_ns)
+        subjob_spec, task_spec = effects.fingerprinting(self.run, name, query, self._began_ns)
         return self.fingerprint(msgspec.structs.replace(subjob_spec, code=self._code), task_spec)
 
     def _unify_schemas(self, parts: Sequence[Part]) -> list[Part]:

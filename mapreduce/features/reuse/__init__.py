@@ -19,19 +19,3 @@ effects       moves entries and records between a cache and a run
 reasons, report, wording, preview
               messages for users: why tasks run again, what was reused, and a dry run
 """
-
-import importlib
-from types import ModuleType
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from mapreduce.features.reuse import effects, lookup
-
-__all__ = ["effects", "lookup"]
-"""These modules are imported at their first use, because most runs neither reuse nor fail."""
-
-
-def __getattr__(name: str) -> ModuleType:
-    if name not in __all__:
-        raise AttributeError(name)
-    return importlib.import_module(f"{__name__}.{name}")

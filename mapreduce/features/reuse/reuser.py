@@ -2,6 +2,8 @@
 
 A run with reuse saves its tasks as they finish. Any other run only tracks them, and saves
 them if it fails after substantial work. A cache error never fails a run.
+
+Most runs neither reuse nor fail, so `effects` and `lookup` are imported only where they are used.
 """
 
 import contextlib
@@ -20,7 +22,6 @@ from mapreduce.engine.runs.subjob import Subjob, TaskLayout, WholeSubjob
 from mapreduce.engine.scheduling.events import AttemptId, AttemptWon, JobState, OutputLost, TaskId
 from mapreduce.engine.usercode.fingerprints.prints import CURRENT, Reads
 from mapreduce.errors import JobError
-from mapreduce.features import reuse
 from mapreduce.features.outcomes import FullResult
 from mapreduce.features.reuse import report
 from mapreduce.features.reuse.contract import KEPT_S, Finished
@@ -87,7 +88,9 @@ class Reuser(Hooks):
             return
         self._is_busy = True
         try:
-            self._lookup = yield from reuse.lookup.prepared(will_restore=self._run.spec.reuses)
+            from mapreduce.features.reuse.lookup import prepared
+
+            self._lookup = yield from prepared(will_restore=self._run.spec.reuses)
         except Exception as error:
             self._warn("nothing is reused or saved, as the job can't be checked for changes", error)
         self._is_busy = False
@@ -224,6 +227,8 @@ class Reuser(Hooks):
         return report.kept(self._saved_s, self._run.spec.reuses) if self._saved_s else ""
 
     def _save(self, lookup: "Lookup", subjob: Subjob, work: _Work) -> Procedure:
+        from mapreduce.features.reuse import effects
+
         if work.found is None:
             done = {task: won.result for task, won in work.winners.items()}
             work.found = yield from UseCache(lambda _: lookup.own(subjob, work.layout, done))
@@ -261,11 +266,9 @@ class Reuser(Hooks):
             if entry.attempt.task in found.checked:
                 yield from self._check(subjob, entry, work.spare_number)
         if finished and not self._difference:
-            count = yield from UseCache(
-                lambda using: reuse.effects.save(using, finished, self._ttl_s)
-            )
+            count = yield from UseCache(lambda using: effects.save(using, finished, self._ttl_s))
             remote = sum(
-                reuse.effects.are_remote(self._run, entry.attempt, entry.result.parts)
+                effects.are_remote(self._run, entry.attempt, entry.result.parts)
                 for entry in finished
             )
             if remote:
@@ -282,8 +285,10 @@ class Reuser(Hooks):
         }
 
     def _check(self, subjob: Subjob, fresh: Finished, spare_number: int) -> Procedure:
+        from mapreduce.features.reuse import effects
+
         spare = AttemptId(fresh.attempt.task, spare_number)
-        if (yield from UseCache(lambda using: reuse.effects.differs(using, fresh, spare))):
+        if (yield from UseCache(lambda using: effects.differs(using, fresh, spare))):
             self._difference = report.difference(fresh.attempt.task, subjob.step)
 
     def _record_whole(self, subjob: Subjob) -> Procedure:
@@ -297,6 +302,9 @@ class Reuser(Hooks):
             return
         if not work.is_complete or work.reads.reads().changed:
             return
+        from mapreduce.features.reuse import effects
+        from mapreduce.features.reuse.lookup import Record
+
         self._exact.add(subjob)
         key = lookup.fingerprints[subjob]
         winners = dict(work.winners)
@@ -316,7 +324,7 @@ class Reuser(Hooks):
             maps = len(work.layout.splits)
             layout = work.layout
             record = WholeSubjob(tuple(results[:maps]), tuple(results[maps:]), layout.partitions)
-            reuse.effects.write_record(using, key, reuse.lookup.Record(record, reads), ttl_s)
+            effects.write_record(using, key, Record(record, reads), ttl_s)
 
         with contextlib.suppress(Exception):  # Without the record, tasks are still reused singly.
             yield from UseCache(write)
@@ -327,28 +335,28 @@ class Reuser(Hooks):
         This is called only once a task has finished, so that a run which is stopped at once
         does not hide the previous run from `reuse_despite_changes`.
         """
+        if (lookup := self._lookup) is None:
+            return
+        from mapreduce.features.reuse import effects
+        from mapreduce.features.reuse.lookup import LastRun, label
+
         run = self._run
-        lookup = self._lookup
         accepted = {
-            reuse.lookup.label(run, subjob): work.found.accepted
+            label(run, subjob): work.found.accepted
             for subjob, work in self._work.items()
             if work.found and work.found.accepted
         }
-        if lookup is None:
-            return
         paths = lookup.paths_read()
         definitions = lookup.definitions_loaded()
         written = lookup.paths_written()
         if self._recorded == (set(accepted), paths, definitions, written):
             return
         self._recorded = set(accepted), paths, definitions, written
-        recipes = {
-            reuse.lookup.label(run, subjob): recipe for subjob, recipe in lookup.recipes.items()
-        }
-        record = reuse.lookup.LastRun(recipes, accepted, paths, definitions, written)
+        recipes = {label(run, subjob): recipe for subjob, recipe in lookup.recipes.items()}
+        record = LastRun(recipes, accepted, paths, definitions, written)
         with contextlib.suppress(Exception):
             yield from UseCache(
-                lambda using: reuse.effects.write_record(using, lookup.job_key, record, self._ttl_s)
+                lambda using: effects.write_record(using, lookup.job_key, record, self._ttl_s)
             )
 
     def _warn(self, what: str, reason: object) -> None:
