@@ -48,6 +48,7 @@ from mapreduce.data.row_loops import alike_columns, classes_of
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
 from mapreduce.moved_names import Unpickler
+from mapreduce.values.snapshots import IMMUTABLE
 
 MARK = b"\x93MRpair"  # no byte occurs twice, so it can't overlap with itself
 MAGIC = MARK + b"\0"
@@ -193,7 +194,8 @@ class TypedEncoder(BlockEncoder):
     def _frame(self, pairs: list[Pair]) -> bytes:
         if self._in_columns and (columns := _columns_of(pairs)):
             with contextlib.suppress(Exception):  # `write` names the pair that can't be pickled
-                return _framed(value_pickles.dumps(columns), self._types_to_write())
+                if body := _pickled_columns(columns):
+                    return _framed(body, self._types_to_write())
         return self._form.write(pairs, self._types_to_write())
 
     def add_items(self, pairs: ItemTable) -> Iterator[tuple[bytes, int]]:
@@ -238,6 +240,14 @@ def _columns_of(pairs: list[Pair]) -> dict[str, list[Any]] | None:
     columns = alike_columns(rows, names)
     are_items = classes_of(keys) == {bytes} and keys.count(NO_KEY) == len(keys)
     return columns if columns and are_items and all(map(names.__eq__, map(list, rows))) else None
+
+
+def _pickled_columns(columns: dict[str, list[Any]]) -> bytes | None:
+    """Return None if a value may refer to its row, because rows are rebuilt from the columns."""
+    if body := value_pickles.without_references(columns):
+        return body
+    is_flat = all(classes_of(values) <= IMMUTABLE for values in columns.values())
+    return pickle.dumps(columns, protocol=5) if is_flat else None
 
 
 def _batch_of_rows(columns: dict[str, list[Any]]) -> Batch:

@@ -25,13 +25,18 @@ def dumps(value: Any) -> bytes:
     >>> dumps([word, word]) == dumps([word, "".join(word)])
     True
     """
+    return without_references(value) or pickle.dumps(value, protocol=5)
+
+
+def without_references(value: Any) -> bytes | None:
+    """Pickle a value without references, or return None if it needs an ordinary pickle."""
     file = _Limited()
     pickler = _OfBuiltins(file, protocol=5)
     pickler.fast = True
     try:
         pickler.dump(value)
     except (ValueError, RecursionError):
-        return pickle.dumps(value, protocol=5)
+        return None
     return file.getvalue()
 
 

@@ -128,3 +128,10 @@ def test_join_is_reused_only_if_the_persisted_side_has_the_same_content(tmp_path
     assert run("x") == ([(1, ("a", "x"))], False)
     assert run("x") == ([(1, ("a", "x"))], True)
     assert run("y")[0] == [(1, ("a", "y"))]
+
+
+def test_persisted_row_still_contains_itself():
+    root = {"name": "root", "children": []}
+    root["children"].append({"name": "child", "parent": root})
+    trees = Dataset.from_items([root]).persist(runner="inline")
+    assert trees.map(lambda tree: tree["children"][0]["parent"] is tree).collect() == [True]
