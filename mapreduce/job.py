@@ -141,8 +141,8 @@ class Job:
         max_running: Maximum number of tasks that run at the same time. 0 means no limit.
         slow_start: Reduce tasks may start when this fraction of the map tasks is done.
         backups: Start second attempts of slow tasks near the end of a stage. Defaults to True,
-            except in steps with async mappers or remembered calls, on Spark, and under
-            `mapreduce cluster`. Local runs never start backups.
+            except in steps with async mappers, rate limits or remembered calls, on Spark, and
+            under `mapreduce cluster`. Local runs never start backups.
         **unknown: Any other argument is an error.
 
     Raises:
