@@ -10,6 +10,7 @@ import numbers
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from datetime import date, timedelta
+from ipaddress import IPv4Address, IPv6Address
 from pathlib import PurePosixPath
 from types import FunctionType
 from typing import Any
@@ -19,6 +20,7 @@ from mapreduce.values.canonical import compares_fields
 
 _hash = hash
 _recording = threading.RLock()
+_EQUAL_BY_STATE = numbers.Number, date, timedelta, UUID, PurePosixPath, IPv4Address, IPv6Address
 _MAX_NUMBER = 2**40
 """Memory addresses and the hashes of strings are larger than this, and most counts are smaller."""
 
@@ -30,7 +32,7 @@ def has_own_equality(kind: Any) -> bool:
         return False
     if is_generated(kind.__eq__):
         return not compares_fields(kind)  # a subclass may have more state than fields
-    return not issubclass(kind, numbers.Number | date | timedelta | UUID | PurePosixPath)
+    return not issubclass(kind, _EQUAL_BY_STATE)
 
 
 def is_generated(method: Any) -> bool:
@@ -57,17 +59,26 @@ def hashed_values(key: Any, is_in_state: Callable[[int], bool]) -> list[Any]:
     def may_differ(number: int) -> bool:
         return number in results or abs(number) > _MAX_NUMBER
 
-    return list(portable([argument for argument, _ in calls] or [key.__hash__()]))
+    # A cached hash of attrs is an instance of a subclass of int.
+    return list(portable([argument for argument, _ in calls] or [int(key.__hash__())]))
 
 
 def _calls_of_hash(key: Any) -> list[tuple[Any, int]]:
+    """Return the argument and result of each call, except the calls that hash an argument."""
     calls = []
     thread = threading.get_ident()
+    is_nested = False
 
     def recorded(argument: Any, /) -> int:
-        result = _hash(argument)
-        if threading.get_ident() == thread:
-            calls.append((argument, result))
+        nonlocal is_nested
+        if is_nested or threading.get_ident() != thread:
+            return _hash(argument)
+        is_nested = True
+        try:
+            result = _hash(argument)
+        finally:
+            is_nested = False
+        calls.append((argument, result))
         return result
 
     _hash(key)  # otherwise a class that caches its hash would call `hash` for only some objects

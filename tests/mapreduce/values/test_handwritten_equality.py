@@ -1,11 +1,13 @@
 """Tests that keys whose `__eq__` ignores some of their state are grouped as a dict groups them."""
 
 import builtins
+import functools
 import subprocess
 import sys
 from collections import Counter
 from dataclasses import dataclass, field
 from fractions import Fraction
+from ipaddress import ip_address
 from pathlib import PurePosixPath
 from zlib import crc32
 
@@ -151,7 +153,7 @@ def test_cached_hash_does_not_change_the_partition():
 
 
 def test_other_keys_are_partitioned_by_their_state():
-    keys = [Place("hall"), Colour.RED, Fraction(1, 3), PurePosixPath("/a")]
+    keys = [Place("hall"), Colour.RED, Fraction(1, 3), PurePosixPath("/a"), ip_address("10.0.0.1")]
     for key in [*keys, tuple(keys)]:
         assert portable_hash(key) == crc32(written(key))
 
@@ -174,3 +176,29 @@ def test_attrs_and_pydantic_keys_are_partitioned_by_what_equal_keys_share():
     for kind in (Tag, Model):
         assert portable_hash(kind(name="a")) != portable_hash(kind(name="b"))
         assert portable_hash(kind(name=Caseless("a"))) == portable_hash(kind(name=Caseless("A")))
+
+
+def test_hash_that_attrs_has_cached_does_not_decide_the_partition():
+    attrs = pytest.importorskip("attrs")
+
+    @attrs.frozen(cache_hash=True)
+    class Tag:
+        name: str | None
+
+    assert portable_hash(Tag(None)) == crc32(written(Tag(None)))
+
+
+def test_ipv6_addresses_are_spread():
+    addresses = (ip_address(f"2001:db8::{number}") for number in range(100))
+    assert {partition_of(address, 4) for address in addresses} == {0, 1, 2, 3}
+
+
+def test_equal_numbers_in_a_key_may_compute_their_hashes_differently():
+    assert portable_hash(Account(Fraction(3), "")) == portable_hash(Account(3, ""))
+
+
+def test_deeply_nested_key_is_hashed_in_reasonable_time():
+    def chain(note):
+        return functools.reduce(lambda parent, _: Account(parent, note), range(40), "root")
+
+    assert portable_hash(chain("new")) == portable_hash(chain("closed"))
