@@ -183,15 +183,16 @@ class _Flow:
             if statement.names[0].name == "*":
                 return exported
             return (name.asname or name.name for name in statement.names if name.name in exported)
-        if isinstance(statement, FUNCTIONS):
-            nodes = list(ast.walk(statement))
-            assigned = (n for node in nodes if isinstance(node, ast.Global) for n in node.names)
-            is_affected = statement.name in module.own or self._uses_derived(module, nodes)
-            return [statement.name, *assigned, *_filled(nodes)] if is_affected else []
         nodes = list(at_import(statement))
         scope = f"{module.module.__name__}:{prefix}"
         loaded = (n.id for n in nodes if isinstance(n, ast.Name) and isinstance(n.ctx, ast.Load))
         uses_attribute = prefix and any(scope + name in self._places for name in loaded)
+        if isinstance(statement, FUNCTIONS):
+            nodes = list(ast.walk(statement))
+            assigned = (n for node in nodes if isinstance(node, ast.Global) for n in node.names)
+            if statement.name in module.own or self._uses_derived(module, nodes):
+                return [statement.name, *assigned, *_filled(nodes)]
+            return [statement.name] if uses_attribute else []  # in a default argument
         is_affected = uses_attribute or self._uses_derived(module, nodes)
         return self._set_by(nodes, module.module) if is_affected else []
 

@@ -434,3 +434,15 @@ def test_module_that_only_a_hook_of_the_script_uses_has_the_programs_values(note
         steps.HOOKS += lambda: rate(), Fee(), lambda: table.get()
     """)
     assert mapped(steps.run) == [[5, 5, 5]]
+
+
+def test_default_from_a_class_attribute_from_env_is_the_tasks_own(module, monkeypatch):
+    monkeypatch.setenv("ZONE", "test")
+    steps = module("steps", """
+        import os
+        class Client:
+            ZONE = os.environ["ZONE"]
+            def address(self, zone=ZONE): return zone
+        def observe(_): return Client().address()
+    """)  # fmt: skip
+    assert mapped(steps.observe, env={"ZONE": "live"}) == ["live"]
