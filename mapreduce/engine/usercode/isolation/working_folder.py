@@ -18,14 +18,15 @@ def working_in(folder: str) -> Iterator[None]:
     """Change to `folder` during the block like `contextlib.chdir`, if it can be entered."""
     before = current_folder()
     if folder != before:
-        _change_to(folder)
+        change_to(folder)
     try:
         yield
     finally:
         if current_folder() != before:
-            _change_to(before)
+            change_to(before)
 
 
-def _change_to(folder: str) -> None:
+def change_to(folder: str) -> None:
+    """Change to `folder`, if it can be entered."""
     with contextlib.suppress(FileNotFoundError, NotADirectoryError, PermissionError):
         os.chdir(folder)

@@ -5,7 +5,7 @@ import importlib
 from collections.abc import Callable
 from typing import TypeVar
 
-from mapreduce.engine.usercode.isolation.working_folder import current_folder, working_in
+from mapreduce.engine.usercode.isolation.working_folder import change_to, current_folder
 from mapreduce.engine.usercode.own_modules import clients, value_file
 from mapreduce.engine.usercode.own_modules.env_watch import EnvWatch
 from mapreduce.engine.usercode.own_modules.result_setter import Caches
@@ -34,15 +34,16 @@ class ProgramValues:
         """
         # The program's own imports may have changed its folder and environment in the same way,
         # but the program may have changed both again since.
-        variables = of_python.environment.copy()
-        with working_in(current_folder()), self._env.watching():
+        folder, variables = current_folder(), of_python.environment.copy()
+        with self._env.watching():
             loaded = load_code()
             for name in self._contents.late_modules:
                 with contextlib.suppress(Exception):  # a task that needs it reports the error
                     importlib.import_module(name)
-        is_overwritten = not variables.items() <= of_python.environment.items()
-        if is_overwritten and not self._env.reads:  # else the new values may be computed from `env`
-            of_python.set_environment(of_python.environment | variables)
+        if not self._env.reads:  # else the new folder and values may be computed from `env`
+            change_to(folder)
+            if not variables.items() <= of_python.environment.items():
+                of_python.set_environment(of_python.environment | variables)
         setter = Setter(self._content, self._contents, self._env.reads)
         setter.set_all()
         clients.check(self._contents)

@@ -446,3 +446,14 @@ def test_default_from_a_class_attribute_from_env_is_the_tasks_own(module, monkey
         def observe(_): return Client().address()
     """)  # fmt: skip
     assert mapped(steps.observe, env={"ZONE": "live"}) == ["live"]
+
+
+def test_import_changes_to_the_folder_that_env_names(module, monkeypatch, tmp_path):
+    monkeypatch.setenv("DATA", str(Path.cwd()))
+    steps = module("steps", """
+        import os
+        os.chdir(os.environ["DATA"])
+        def folder(_): return os.path.basename(os.getcwd())
+    """)  # fmt: skip
+    (tmp_path / "live").mkdir()
+    assert mapped(steps.folder, env={"DATA": str(tmp_path / "live")}) == ["live"]
