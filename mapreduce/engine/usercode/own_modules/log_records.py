@@ -73,7 +73,11 @@ class Receiver:
 def _handle(record: logging.LogRecord, applied: list[str]) -> None:
     """Do what `Logger.handle` does, but skip the filters that the task has `applied` already."""
     logger, others = logging.getLogger(record.name), logging.Filterer()
-    others.filters = [rule for rule in logger.filters if _name_of(rule) not in applied]
+    for rule in logger.filters:
+        if (name := _name_of(rule)) in applied:
+            applied.remove(name)  # The program may have added another filter of the same class.
+        else:
+            others.filters.append(rule)
     if not logger.disabled and (result := others.filter(record)):
         logger.callHandlers(result if isinstance(result, logging.LogRecord) else record)
 

@@ -457,3 +457,22 @@ def test_import_changes_to_the_folder_that_env_names(module, monkeypatch, tmp_pa
     """)  # fmt: skip
     (tmp_path / "live").mkdir()
     assert mapped(steps.folder, env={"DATA": str(tmp_path / "live")}) == ["live"]
+
+
+def test_programs_filter_applies_beside_a_modules_filter_of_its_class(module, caplog, monkeypatch):
+    log = logging.getLogger("redacted")
+    monkeypatch.setattr(log, "filters", [])
+    steps = module("steps", """
+        import logging
+        class Redact:
+            def __init__(self, word): self.word = word
+            def filter(self, record):
+                record.msg = record.msg.replace(self.word, "?")
+                return True
+        log = logging.getLogger("redacted")
+        log.addFilter(Redact("ann"))
+        def work(_): log.warning("ann and bo")
+    """)  # fmt: skip
+    log.addFilter(steps.Redact("bo"))
+    mapped(steps.work)
+    assert caplog.messages == ["? and ?"]
