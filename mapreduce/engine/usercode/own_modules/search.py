@@ -54,6 +54,8 @@ class Search(Walk):
         self._found: set[str] = set()
         self._pickled = set(map(id, code))
         """The ids of the definitions for which all code in their pickles has been entered."""
+        self._to_pickle: list[Any] = []
+        """The script's functions and classes that wait for `_enter_pickled`."""
         for root in code:
             self.enter(root)
             if not isinstance(root, ModuleType) and self._has_imported(root.__module__):
@@ -75,8 +77,11 @@ class Search(Walk):
         if self._has_imported(name := attributes_of(module).get("__name__")):
             self._search(f"{name}:", module)
 
-    def _enter_pickled(self, definition: Any) -> None:
-        """Enter the code that is sent with a function or class of the script, such as a hook."""
+    def _enter_pickled(self, definitions: list[Any]) -> None:
+        """Enter the code that is sent with functions and classes of the script, such as hooks.
+
+        They are pickled together if possible, because they may all refer to one large table.
+        """
 
         def meet(part: Any) -> Any:
             if issubclass(type(part), _CODE) or cache_in(part):
@@ -84,13 +89,16 @@ class Search(Walk):
                 self.enter(part)
             return NotImplemented
 
-        if id(definition) not in self._pickled:
+        new = [definition for definition in definitions if id(definition) not in self._pickled]
+        for group in [new, *([definition] for definition in new)] if new else ():
             with contextlib.suppress(Exception):  # an object's own methods may raise anything
-                dump_value(definition, SimpleNamespace(write=lambda data: None), meet, set())
+                dump_value(group, SimpleNamespace(write=lambda data: None), meet, set())
+                if group is new:
+                    return
 
     def _visit_class(self, kind: type) -> None:
         if kind.__module__ == "__main__":
-            self._enter_pickled(kind)
+            self._to_pickle.append(kind)
         if not self._has_imported(kind.__module__):
             return
         if "<locals>" not in kind.__qualname__ and not issubclass(kind, Enum):
@@ -105,7 +113,7 @@ class Search(Walk):
         if is_own(module := function.__globals__.get("__name__", "")):
             lazy_imports.resolve([function])
         if module == "__main__":
-            self._enter_pickled(function)
+            self._to_pickle.append(function)
         elif self._has_imported(module):
             self.enter(sys.modules[module])
             self._enter_held(function)
@@ -169,6 +177,10 @@ class Search(Walk):
         super()._visit_waiting()
         self._enter_modules_named_by_strings()
         super()._visit_waiting()
+        if self._to_pickle:
+            definitions, self._to_pickle = self._to_pickle, []
+            self._enter_pickled(definitions)
+            self._visit_waiting()
 
     def values(self) -> Iterator[tuple[str, Any]]:
         """Yield the place and value of each variable that the functions name, once each.

@@ -476,3 +476,17 @@ def test_programs_filter_applies_beside_a_modules_filter_of_its_class(module, ca
     log.addFilter(steps.Redact("bo"))
     mapped(steps.work)
     assert caplog.messages == ["? and ?"]
+
+
+def test_table_that_many_hooks_share_is_not_pickled_for_each_hook(notebook, module):
+    steps = module("steps", "HOOKS = []\ndef run(_): return len(HOOKS)")
+    notebook.cell("""
+        class Table:
+            def __reduce__(self):
+                with open("calls", "a") as file: file.write("x")
+                return dict, ()
+        table = Table()
+        steps.HOOKS += (lambda: table for _ in range(50))
+    """)
+    assert mapped(steps.run) == [50]
+    assert calls() < 25
