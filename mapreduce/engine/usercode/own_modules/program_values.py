@@ -170,6 +170,8 @@ class _Writer:
         """For each index, those of all values that share mutable objects with that value."""
         self._free_bytes = math.inf
         """How many more bytes the pickles may take."""
+        self._default_slots: dict[int, Slot] = {}
+        """The slots of default arguments, by the ids of their values. Most defaults repeat."""
 
     def slot(
         self, key: Any, place: str, value: Any, depth: int = 0, *, name: str = "", total: int = 0
@@ -298,7 +300,11 @@ class _Writer:
 
     def write_function_state(self, label: str, prefix: str, value: Any) -> Slot | None:
         """Write a part of a function's state. A case that can't be sent fails if it is called."""
+        if slot := self._default_slots.get(id(value)):
+            return slot._replace(key=label, name=label)
         slot = self.write_optional(label, prefix + label, value, math.inf)
+        if slot and type(value) in ATOMS:
+            self._default_slots[id(value)] = slot
         if slot or not function_state.is_case(label):
             return slot
         refusing = functools.partial(function_state.refuse, prefix[:-1], value[0].__qualname__)
