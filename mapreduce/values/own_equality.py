@@ -32,7 +32,7 @@ def has_own_equality(kind: Any) -> bool:
         return False
     if is_generated(kind.__eq__):
         return not compares_fields(kind)  # a subclass may have more state than fields
-    return not issubclass(kind, _EQUAL_BY_STATE)
+    return not (issubclass(kind, _EQUAL_BY_STATE) or "<attrs " in kind.__eq__.__code__.co_filename)
 
 
 def is_generated(method: Any) -> bool:
@@ -59,8 +59,7 @@ def hashed_values(key: Any, is_in_state: Callable[[int], bool]) -> list[Any]:
     def may_differ(number: int) -> bool:
         return number in results or abs(number) > _MAX_NUMBER
 
-    # A cached hash of attrs is an instance of a subclass of int.
-    return list(portable([argument for argument, _ in calls] or [int(key.__hash__())]))
+    return list(portable([argument for argument, _ in calls] or [key.__hash__()]))
 
 
 def _calls_of_hash(key: Any) -> list[tuple[Any, int]]:

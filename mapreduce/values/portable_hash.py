@@ -115,6 +115,8 @@ def hashed_part(key: Any) -> Any:
         return next(iter(parts)) if len(parts) == 1 else parts or key
     if isinstance(key, tuple | frozenset):
         return with_items(hashed_part, tuple if isinstance(key, tuple) else frozenset, key)
+    if hasattr(kind, "__attrs_attrs__"):
+        return key if (part := hashed_part(state := _state(key))) is state else part
     return with_fields(hashed_part, key) if compares_fields(kind) else key
 
 
