@@ -101,7 +101,7 @@ def test_warning_filters_set_by_a_kept_function_apply_in_later_tasks(notebook: N
     notebook.cell("""
         import time, warnings
         def ask(text):
-            warnings.filterwarnings("error", text)
+            warnings.filterwarnings("always", text)
             return load()[0], repr(warnings.filters)
     """)
     define(notebook, "warnings.filterwarnings('ignore', 'of the model')")

@@ -20,7 +20,7 @@ def notes(notebook: Notebook, capsys):
     """Return a function that runs three actions and returns the stderr output of each."""
     notebook.patch.setattr(result, "_reloads", Counter())
     notebook.write(notebook.site / "words.py", "known = []; learn = known.append")
-    notebook.cell("import collections, mapreduce, time, words")
+    notebook.cell("import collections, mapreduce, time, words; from pathlib import Path")
     notebook.cell("Row = collections.namedtuple('Row', 'a')")
 
     def run(keep: bool | None, value: str) -> list[str]:
@@ -43,7 +43,7 @@ def notes(notebook: Notebook, capsys):
         (True, "context().params", "it calls mapreduce.context()"),
         (True, "lambda: 0", "its result holds a function"),
         pytest.param(True, "Row(1)", "its result holds a Row", marks=ONLY_OLD_PYTHON),
-        (True, "open('table').read()", "table, on which it depends, has changed"),
+        (True, "Path('table').read_text()", "table, on which it depends, has changed"),
         (True, "per_process(list)()", "whose result is not kept"),
     ],
 )
