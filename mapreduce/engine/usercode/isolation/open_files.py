@@ -23,6 +23,7 @@ MAX_PARTS = 1000
 
 _BUFFERED = io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom
 _SIZED: tuple[Any, ...] = dict, list, tuple, set, frozenset, deque
+_NOT_SEARCHED = *CODE, ModuleType
 
 
 def flush(values: Iterable[Any]) -> list[io.IOBase]:
@@ -61,7 +62,14 @@ def _size(file: io.IOBase) -> int:
 def _searched(level: list[Any]) -> Iterator[Any]:
     budget = 10 * MAX_PARTS
     for part in level:
-        size = next((kind.__len__(part) for kind in _SIZED if issubclass(type(part), kind)), 1)
-        if size <= min(MAX_PARTS, budget) and not issubclass(type(part), (*CODE, ModuleType)):
+        if issubclass(kind := type(part), _NOT_SEARCHED):
+            continue
+        size = _length_method(kind)(part) if issubclass(kind, _SIZED) else 1
+        if size <= min(MAX_PARTS, budget):
             budget -= size
             yield part
+
+
+def _length_method(kind: type) -> Any:
+    """Return the `__len__` of a collection's built-in base class, so that no user code runs."""
+    return next(filter(_SIZED.__contains__, kind.__mro__)).__len__
