@@ -70,6 +70,6 @@ def _searched(level: list[Any]) -> Iterator[Any]:
             yield part
 
 
-def _length_method(kind: type) -> Any:
+def _length_method(kind: Any) -> Any:
     """Return the `__len__` of a collection's built-in base class, so that no user code runs."""
     return next(filter(_SIZED.__contains__, kind.__mro__)).__len__
