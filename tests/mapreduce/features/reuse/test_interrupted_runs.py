@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 
 from mapreduce.features.reuse import reuser
+from mapreduce.features.reuse.local.cache import LocalCache
+from mapreduce.features.reuse.local.cache_folder import CacheFolder
 from tests.mapreduce.features.reuse.here import LocalPlace
 from tests.mapreduce.features.reuse.rows import ALL, CLASSES, FILES, Failed, Project, hidden_path
 from tests.support.waiting import wait_until
@@ -122,6 +124,13 @@ main()
 """
 
 
+def saved_maps() -> int:
+    folder = CacheFolder.default()
+    names = [path.name for path in folder.path.glob("?" * 64)]
+    results = LocalCache(folder, store=None, run=None).find(names)
+    return sum(bool(result.pieces) for result in results.values())
+
+
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize(("ending", "flags"), [(signal.SIGINT, ()), (signal.SIGKILL, ("--reuse",))])
 def test_after_ctrl_c_or_a_crash_only_unfinished_tasks_run(
@@ -140,6 +149,8 @@ def test_after_ctrl_c_or_a_crash_only_unfinished_tasks_run(
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
         try:
             wait_until(hanging.exists, "the last map has begun")
+            if ending == signal.SIGKILL:
+                wait_until(lambda: saved_maps() == FILES - 1, "the other maps are saved")
         finally:
             process.send_signal(ending)
         printed = process.communicate()[1]
