@@ -31,16 +31,6 @@ def note(value):
 print(json.dumps(result))
 """
 PROGRAMS: Mapping[str, Mapping[str, str]] = {
-    "a module that the program has in memory in its old form": {
-        "main.py": """
-import pathlib, sys
-sys.dont_write_bytecode = True
-pathlib.Path("text.py").write_text("def mark(line, word='in memory'): return word")
-import text
-pathlib.Path("text.py").write_text("def mark(line, word='«old|new»'): return word")
-result = Dataset.read("book.txt").map(text.mark).map(note).collect(reuse=True, processes=1)
-"""
-    },
     "a per_process function and a set": {
         "main.py": """
 KNOWN = {"to", "be", "or", "not", ("a", "pair")}

@@ -40,8 +40,6 @@ class Kind(NamedTuple):
     runners: Collection[str] = RUNNERS
     """The places and runners to which the dependency applies."""
     is_reusable: bool = True
-    edits_loaded_module: bool = False
-    """True if a notebook's kernel has imported the changed module, so a local job is refused."""
     cause: str = ""
     """What the job's summary must name as the reason for running tasks."""
 
@@ -133,13 +131,11 @@ CODE = {
         "helper.WORD",
         "import helper",
         files={"helper.py": f"WORD = '{WORD}'"},
-        edits_loaded_module=True,
     ),
     "indirectly imported module": Kind(
         "word()",
         "from helper import word",
         files={"helper.py": "from inner import word", "inner.py": f"def word(): return '{WORD}'"},
-        edits_loaded_module=True,
     ),
     "module that a function imports": Kind(
         "word()",
@@ -150,7 +146,6 @@ CODE = {
         "helper.__doc__",
         "import helper",
         files={"helper.py": f"'{WORD}'"},
-        edits_loaded_module=True,
     ),
     "dynamically imported module": Kind(
         "importlib.import_module('HELPER'.lower()).WORD",

@@ -6,7 +6,6 @@ A cell's name is `KIND-PLACE-RUNNER`. CI runs a seeded sample, and `make test-lo
 import fnmatch
 import itertools
 import random
-import re
 import sys
 
 import pytest
@@ -98,17 +97,13 @@ def project(tmp_path, kind, place, runner, machine):
 
 @pytest.mark.max_cases(slow=3)
 @table(cells(KINDS), in_ci=6)
-def test_run_with_reuse_equals_a_fresh_run_after_a_change(project, kind, place, runner, capfd):
+def test_run_with_reuse_equals_a_fresh_run_after_a_change(project, kind, place):
     first = project.run("reuse")
     unchanged = project.run("reuse")
     assert unchanged.values == first.values
     assert (unchanged.tokens == first.tokens) == kind.is_reusable, f"unchanged: {unchanged.notes}"
     project.change()
-    if place == "notebook" and runner == "local" and kind.edits_loaded_module:
-        with pytest.raises(AssertionError, match="this cell failed"):
-            project.run("reuse")
-        assert re.search(r"the module \w+ was edited after", capfd.readouterr().err)
-    elif place == "notebook":
+    if place == "notebook":
         # This kernel may still use an old module or variable, which must not affect the next one.
         assert project.run("reuse").values == project.run().values, "stale in the same kernel"
     project.stop_kernel()
