@@ -40,10 +40,11 @@ def in_existing_folders(run: Run, folder: Output, parts: Sequence[Part]) -> Sequ
     # Before version 5, a job may itself write two spellings, whose parts would then collide.
     if not (run.update and run.spec.partition_by) or plan_version.of(run.spec.code.pipeline) < 5:
         return parts
-    recorded = dict(partition_types.record_in(folder.summary()))
-    if {"float", "decimal"}.isdisjoint(recorded.values()):
-        return parts
-    run.spellings = partition_checks.existing_spellings(recorded, folder.names(), parts)
+    with _update(run, folder).alone():
+        recorded = dict(partition_types.record_in(folder.summary()))
+        if {"float", "decimal"}.isdisjoint(recorded.values()):
+            return parts
+        run.spellings = partition_checks.existing_spellings(recorded, folder.names(), parts)
     return [partition_checks.respelled(part, run.spellings) for part in parts]
 
 
