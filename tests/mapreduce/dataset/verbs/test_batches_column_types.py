@@ -38,7 +38,7 @@ PASS_THROUGHS = {
     "file": through_a_file,
     "rows and file": lambda rows, folder: through_a_file(rows.map(dict), folder).filter(bool),
 }
-MAKE_OBJECTS = "filter", "map", "persist", "rows and file"
+MAKE_OBJECTS = "filter", "map", "persist", "shuffle", "rows and file"
 
 
 def dataset_of(table):
