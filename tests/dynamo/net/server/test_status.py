@@ -27,7 +27,12 @@ def test_status_metrics_match_the_requests_made(own_cluster: ClusterConfig) -> N
         client.multi_put({f"k{number}": bytes(1000) for number in range(300)}, w=3)
         client.multi_get([f"k{number}" for number in range(200)])
         client.delete("k1")
-        told = [status for status in client.status().values() if isinstance(status, dict)]
+
+        def idle_statuses():
+            statuses = [status for status in client.status().values() if isinstance(status, dict)]
+            return not any(status["queues"]["inbox_requests"] for status in statuses) and statuses
+
+        told = wait_until(idle_statuses, "the third owner has handled the delete")
     counted = {
         kind: sum(count for s in told for _, count in s["requests"][kind]["histogram_s"])
         for kind in ("put", "get", "delete")
@@ -41,7 +46,6 @@ def test_status_metrics_match_the_requests_made(own_cluster: ClusterConfig) -> N
         process = status["process"]
         assert 0 < process["memory_bytes"] <= process["peak_memory_bytes"] * 1.1
         assert process["anonymous_bytes"] + process["mapped_bytes"] == process["memory_bytes"]
-        assert status["queues"]["inbox_requests"] == 0
 
 
 READ_MAPPED_FILE = """
