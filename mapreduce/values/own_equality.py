@@ -22,7 +22,7 @@ _hash = hash
 _recording = threading.RLock()
 _EQUAL_BY_STATE = numbers.Number, date, timedelta, UUID, PurePosixPath, IPv4Address, IPv6Address
 _MAX_NUMBER = 2**40
-"""Memory addresses and the hashes of strings are larger than this, and most counts are smaller."""
+"""The hashes of strings and most memory addresses are larger than this, but few counts are."""
 
 
 @functools.lru_cache(maxsize=256)
@@ -43,11 +43,12 @@ def is_generated(method: Any) -> bool:
 def hashed_values(key: Any, is_in_state: Callable[[int], bool]) -> list[Any]:
     """Return the arguments of the calls of `hash` in `key.__hash__`, or else that method's result.
 
-    A number may differ between processes if it is the result of another call, or is large, unless
-    it is part of the key's state. Such a number is left out.
+    A number may differ between processes if it is the result of another call, the `id` of the key's
+    class or of a base class, or large. Such a number is left out, unless it is in the key's state.
     """
     calls = _calls_of_hash(key)
-    results = {result for argument, result in calls if type(argument) is not int}
+    local = {result for argument, result in calls if type(argument) is not int}
+    local.update(map(id, type(key).__mro__))
 
     def portable(values: Iterable[Any]) -> Iterator[Any]:
         for value in values:
@@ -57,7 +58,7 @@ def hashed_values(key: Any, is_in_state: Callable[[int], bool]) -> list[Any]:
                 yield value
 
     def may_differ(number: int) -> bool:
-        return number in results or abs(number) > _MAX_NUMBER
+        return number in local or abs(number) > _MAX_NUMBER
 
     return list(portable([argument for argument, _ in calls] or [key.__hash__()]))
 

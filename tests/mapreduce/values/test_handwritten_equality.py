@@ -15,6 +15,7 @@ import pytest
 
 from mapreduce import Dataset, Job, partition_of
 from mapreduce.engine.shuffle.partitioning import Partitioning
+from mapreduce.values import own_equality
 from mapreduce.values.portable_hash import portable_hash, written
 from tests.mapreduce.values.sample_keys import Caseless, Colour, Place
 
@@ -138,6 +139,16 @@ def test_partitions_are_the_same_in_another_process():
     code = f"from {__name__} import *; print([partitions(style, '') for style in HASHES])"
     output = subprocess.check_output([sys.executable, "-c", code], text=True)
     assert output == f"{[partitions(style, '') for style in HASHES]}\n"
+
+
+def test_small_address_of_a_class_does_not_decide_the_partition(monkeypatch):
+    monkeypatch.setattr(own_equality, "_MAX_NUMBER", 2**64)  # as if addresses were small
+
+    class Typed(Account):
+        def __hash__(self):
+            return hash((id(Account), self.id))
+
+    assert portable_hash(Typed(7, "")) == portable_hash((7,))
 
 
 def test_cached_hash_does_not_change_the_partition():
