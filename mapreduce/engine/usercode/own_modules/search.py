@@ -3,7 +3,6 @@
 The place of a variable is written like "package.module:Class.attribute".
 """
 
-import contextlib
 import functools
 import itertools
 import sys
@@ -89,12 +88,17 @@ class Search(Walk):
                 self.enter(part)
             return NotImplemented
 
+        def try_pickling(value: Any) -> bool:
+            try:
+                dump_value(value, SimpleNamespace(write=lambda data: None), meet, set())
+            except Exception:  # an object's own methods may raise anything
+                return False
+            return True
+
         new = [definition for definition in definitions if id(definition) not in self._pickled]
-        for group in [new, *([definition] for definition in new)] if new else ():
-            with contextlib.suppress(Exception):  # an object's own methods may raise anything
-                dump_value(group, SimpleNamespace(write=lambda data: None), meet, set())
-                if group is new:
-                    return
+        if new and not try_pickling(new):
+            for definition in new:
+                try_pickling(definition)
 
     def _visit_class(self, kind: type) -> None:
         if kind.__module__ == "__main__":
