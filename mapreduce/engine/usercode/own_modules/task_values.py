@@ -2,17 +2,20 @@
 
 import contextlib
 import importlib
+import os
 from collections.abc import Callable
 from typing import TypeVar
 
 from mapreduce.engine.usercode.isolation.working_folder import change_to, current_folder
-from mapreduce.engine.usercode.own_modules import clients, value_file
+from mapreduce.engine.usercode.own_modules import clients, fresh_import, value_file
 from mapreduce.engine.usercode.own_modules.env_watch import EnvWatch
 from mapreduce.engine.usercode.own_modules.result_setter import Caches
 from mapreduce.engine.usercode.own_modules.setter import Setter
 from mapreduce.engine.usercode.settings import of_python
 
 Loaded = TypeVar("Loaded")
+_FOLDER = b"="
+"""The key of the current folder among the environment variables, none of which has this name."""
 
 
 class ProgramValues:
@@ -32,18 +35,13 @@ class ProgramValues:
 
         Raises `JobError` if the program has changed a value that can't be sent.
         """
-        # The program's own imports may have changed its folder and environment in the same way,
-        # but the program may have changed both again since.
-        folder, variables = current_folder(), of_python.environment.copy()
+        before = _folder_and_variables()
         with self._env.watching():
             loaded = load_code()
             for name in self._contents.late_modules:
                 with contextlib.suppress(Exception):  # a task that needs it reports the error
                     importlib.import_module(name)
-        if not self._env.reads:  # else the new folder and values may be computed from `env`
-            change_to(folder)
-            if not variables.items() <= of_python.environment.items():
-                of_python.set_environment(of_python.environment | variables)
+        self._restore(before)
         setter = Setter(self._content, self._contents, self._env.reads)
         setter.set_all()
         clients.check(self._contents)
@@ -57,3 +55,27 @@ class ProgramValues:
         self._caches.raise_error()
         if self._setter:
             self._setter.check_tables()
+
+    def _restore(self, before: dict[bytes, bytes]) -> None:
+        """Undo the imports' changes to the folder and environment, unless they depend on `env`.
+
+        The program's own imports have made the same changes, but it may have made others since.
+        """
+        after = _folder_and_variables()
+        changed = [key for key in before if after.get(key) != before[key]]
+        if not changed:
+            return
+        _set_folder_and_variables(after | before)
+        if self._env.reads:
+            fresh = fresh_import.trees(self._contents, _folder_and_variables)
+            common = {key: before[key] for key in changed if fresh.get(key) == after.get(key)}
+            _set_folder_and_variables(after | common)
+
+
+def _folder_and_variables() -> dict[bytes, bytes]:
+    return of_python.environment | {_FOLDER: os.fsencode(current_folder())}
+
+
+def _set_folder_and_variables(values: dict[bytes, bytes]) -> None:
+    change_to(os.fsdecode(values[_FOLDER]))
+    of_python.set_environment({key: value for key, value in values.items() if key != _FOLDER})

@@ -314,18 +314,20 @@ def test_missing_name_of_gettext_names_the_remedy(module, monkeypatch, top):
         mapped(steps.greet)
 
 
-def test_import_does_not_undo_a_later_change_of_folder_or_environment(module, monkeypatch):
+@pytest.mark.parametrize("env", [{}, {"ZONE": "east"}])
+def test_import_does_not_undo_a_later_change_of_folder_or_environment(module, monkeypatch, env):
     monkeypatch.setenv("MODE", "")
     steps = module("steps", """
         import os
         os.chdir(os.path.dirname(os.path.abspath(__file__)))
         os.environ["MODE"] = "test"
+        ZONE = os.getenv("ZONE")
         def observe(_): return os.path.basename(os.getcwd()), os.environ["MODE"]
     """)  # fmt: skip
     Path("results").mkdir()
     monkeypatch.chdir("results")
     monkeypatch.setenv("MODE", "live")
-    assert mapped(steps.observe) == [("results", "live")]
+    assert mapped(steps.observe, env=env) == [("results", "live")]
 
 
 def test_import_may_compute_an_environment_variable_from_env(module, monkeypatch):
@@ -490,3 +492,18 @@ def test_table_that_many_hooks_share_is_not_pickled_for_each_hook(notebook, modu
     """)
     assert mapped(steps.run) == [50]
     assert calls() < 25
+
+
+def test_import_may_compute_its_folder_from_env(module, monkeypatch):
+    for zone in ("test", "live"):
+        Path(zone).mkdir()
+    monkeypatch.setenv("ZONE", "test")
+    monkeypatch.setenv("MODE", "")
+    steps = module("steps", """
+        import os
+        os.chdir(os.path.join(os.path.dirname(os.path.abspath(__file__)), os.environ["ZONE"]))
+        os.environ["MODE"] = "slow"
+        def observe(_): return os.path.basename(os.getcwd()), os.environ["MODE"]
+    """)  # fmt: skip
+    monkeypatch.setenv("MODE", "fast")
+    assert mapped(steps.observe, env={"ZONE": "live"}) == [("live", "fast")]
