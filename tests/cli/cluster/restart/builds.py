@@ -36,7 +36,7 @@ def build(folder: Path) -> Path:
 def next_build(folder: Path) -> Path:
     """Build a later release that adds an optional field to client, node and worker messages."""
     build(folder)
-    edit(folder / "dynamo/release.py", f'"{__version__}"', f'"{NEXT_VERSION}"')
+    edit(folder / "dynamo/release.py", f'= "{__version__}"', f'= "{NEXT_VERSION}"')
     for message in ("Put", "PutReply", "GetReply", "StoreCopies", "StoreCopiesReply", "Gossip"):
         _add_field(folder / "dynamo/protocol/messages.py", message)
     for message in ("Report", "ReportReply"):
