@@ -12,7 +12,8 @@ from tests.support.paths import ROOT
 pytestmark = pytest.mark.systems
 
 LIBRARIES = (
-    "click cloudpickle lz4 msgspec numpy psutil pytest pytest-timeout rich zlib-ng zstandard"
+    "click cloudpickle lz4 msgspec numpy psutil pytest pytest-timeout rich urllib3 zlib-ng "
+    "zstandard"
 )
 TESTS = (
     "tests/mapreduce/data/test_once.py",
