@@ -11,6 +11,8 @@ from itertools import count
 
 from dynamo.disk.contract import COPIES, key_of_copy
 from dynamo.protocol.messages import (
+    Completeness,
+    DropCorrupt,
     Envelope,
     ErrorReply,
     Get,
@@ -261,7 +263,22 @@ def _is_read_at_last(world: World, reader: RegisterClient, key: str) -> bool:
         world.clock.run(until=lambda: reader.verdict is not None)
         if reader.verdict is Verdict.YES:
             return True
+        _give_up_records(world, reader.name, key)
     return False
+
+
+def _give_up_records(world: World, sender: str, key: str) -> None:
+    """Act like `dynamo give-up` if the nodes can't rule out that a Paxos record is lost.
+
+    That is so if one owner's record is corrupt, another has lost its disk, and the third is behind.
+    """
+    owners = {name: node for name in world.owners(key) if (node := world.machines[name].node)}
+    states = {node.bootstrap.completeness(node.view.partition_of(key)) for node in owners.values()}
+    if {Completeness.LACKING, Completeness.BEHIND} <= states:
+        for name, node in owners.items():
+            for record in node.corruption.keys:
+                if record.startswith(RECORDS):
+                    world.network.send(Envelope(sender, name, DropCorrupt(0, record)))
 
 
 def _lone_caller_succeeds(world: World, seen: Registers, key: str) -> bool:

@@ -56,6 +56,12 @@ def test_histories_are_linearizable_under_faults(seeds, monkeypatch):
         assert seen.verdicts[Verdict.YES]
 
 
+@pytest.mark.slow
+def test_giving_up_a_corrupt_record_frees_a_torn_owner_and_one_that_has_lost_its_disk(monkeypatch):
+    monkeypatch.setattr(rounds, "WINNERS", 2)
+    assert not registers.simulate(registers.plan_of_seed(1353))[1]
+
+
 class Stage:
     """A simulated cluster without random faults, and with the clients Ann and Bob."""
 

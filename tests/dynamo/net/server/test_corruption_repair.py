@@ -1,12 +1,15 @@
 """Tests that a corrupt copy on a real node's disk is repaired from the other replicas."""
 
+import re
+import shlex
 from pathlib import Path
 
 import pytest
 
 from dynamo.config import ClusterConfig
-from dynamo.errors import CorruptData
+from dynamo.errors import CorruptData, DynamoError
 from dynamo.net.client import Client, inspect
+from dynamo.values.ring import ACCEPTED
 from dynamo.values.versions import Siblings
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
@@ -68,6 +71,28 @@ def test_give_up_command_drops_a_value_without_an_intact_copy(tmp_path: Path) ->
             assert client.get("hurt").values == ()
             client.put("hurt", b"newer")
             assert client.get("hurt").value == b"newer"
+    finally:
+        ClusterProcesses(config).down(say=lambda line: None)
+
+
+@pytest.mark.long
+def test_give_up_command_that_status_prints_drops_a_paxos_record(tmp_path: Path) -> None:
+    config = write_config(tmp_path, nodes=1, masters=0, workers=0)
+    ClusterProcesses(config).up(say=lambda line: None)
+    try:
+        with Client(addresses(config)) as client:
+            client.compare_and_set("count", client.get_current("count").version, b"1")
+            kill_and_wait(config, "n1")
+            damage(config, "n1", ACCEPTED + "count")
+            ClusterProcesses(config).up(say=lambda line: None)
+            version = client.get_current("count").version
+            with pytest.raises(DynamoError):
+                client.compare_and_set("count", version, b"2", timeout_s=1)
+            [remedy] = re.findall("`dynamo (give-up .*)` drops", call(config, "status").output)
+            told = call(config, *shlex.split(remedy))
+            assert told.exit_code == 0, told.output
+            client.compare_and_set("count", version, b"2")
+            assert client.get("count").value == b"2"
     finally:
         ClusterProcesses(config).down(say=lambda line: None)
     assert "dropped 1 corrupt copies on request" in log_of(config, "n1")
