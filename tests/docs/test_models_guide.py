@@ -41,7 +41,8 @@ def test_models_guide_example_rejects_corrupt_files_and_resumes_after_ctrl_c(
     for library in ("huggingface_hub", "onnxruntime", "tokenizers"):
         if importlib.util.find_spec(library) is None:
             pytest.skip(f"needs {library}: pip install '.[embeddings]'")
-    script, repair = re.findall(r"```python\n(.*?)```", GUIDE.read_text(), re.DOTALL)[1:3]
+    examples = re.findall(r"```python\n(.*?)```", GUIDE.read_text(), re.DOTALL)
+    script, repair = (example for example in examples if "map(embed" in example)
     script = script.replace("if __name__", BLOCK_LAST_TASK + "if __name__")
     (tmp_path / "embed.py").write_text(script.replace("reuse=True", "reuse=True, processes=1"))
     (tmp_path / "reviews").mkdir()
