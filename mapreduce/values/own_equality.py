@@ -10,7 +10,7 @@ import numbers
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from datetime import date, timedelta
-from ipaddress import IPv4Address, IPv6Address
+from ipaddress import IPv4Address, IPv6Address, IPv6Network
 from pathlib import PurePosixPath
 from types import FunctionType
 from typing import Any
@@ -20,7 +20,8 @@ from mapreduce.values.canonical import compares_fields
 
 _hash = hash
 _recording = threading.RLock()
-_EQUAL_BY_STATE = numbers.Number, date, timedelta, UUID, PurePosixPath, IPv4Address, IPv6Address
+_ADDRESSES = IPv4Address, IPv6Address, IPv6Network
+_EQUAL_BY_STATE = numbers.Number, date, timedelta, UUID, PurePosixPath, *_ADDRESSES
 _MAX_NUMBER = 2**40
 """The hashes of strings and most memory addresses are larger than this, but few counts are."""
 
@@ -40,11 +41,12 @@ def is_generated(method: Any) -> bool:
     return isinstance(method, FunctionType) and "__create_fn__" in method.__code__.co_qualname
 
 
-def hashed_values(key: Any, is_in_state: Callable[[int], bool]) -> list[Any]:
+def hashed_values(key: Any, is_in_state: Callable[[int], bool]) -> list[Any] | None:
     """Return the arguments of the calls of `hash` in `key.__hash__`, or else that method's result.
 
     A number may differ between processes if it is the result of another call, the `id` of the key's
     class or of a base class, or large. Such a number is left out, unless it is in the key's state.
+    Returns None if the method does not call `hash`, and its result is left out.
     """
     calls = _calls_of_hash(key)
     local = {result for argument, result in calls if type(argument) is not int}
@@ -60,7 +62,9 @@ def hashed_values(key: Any, is_in_state: Callable[[int], bool]) -> list[Any]:
     def may_differ(number: int) -> bool:
         return number in local or abs(number) > _MAX_NUMBER
 
-    return list(portable([argument for argument, _ in calls] or [key.__hash__()]))
+    if calls:
+        return list(portable(argument for argument, _ in calls))
+    return list(portable([key.__hash__()])) or None
 
 
 def _calls_of_hash(key: Any) -> list[tuple[Any, int]]:

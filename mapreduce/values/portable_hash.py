@@ -110,13 +110,17 @@ def hashed_part(key: Any) -> Any:
     if kind in _BUILTIN:
         return key
     if has_own_equality(kind):
-        values = hashed_values(key, functools.partial(_has_number, key))
+        if (values := hashed_values(key, functools.partial(_has_number, key))) is None:
+            return key
         parts = frozenset(map(hashed_part, filter(has_partition, values)))
-        return next(iter(parts)) if len(parts) == 1 else parts or key
+        return next(iter(parts)) if len(parts) == 1 else parts
     if isinstance(key, tuple | frozenset):
         return with_items(hashed_part, tuple if isinstance(key, tuple) else frozenset, key)
     if hasattr(kind, "__attrs_attrs__"):
         return key if (part := hashed_part(state := _state(key))) is state else part
+    if isinstance(key, msgspec.Struct):
+        fields = msgspec.structs.astuple(key)
+        return key if (part := hashed_part(fields)) is fields else part
     return with_fields(hashed_part, key) if compares_fields(kind) else key
 
 

@@ -7,10 +7,11 @@ import sys
 from collections import Counter
 from dataclasses import dataclass, field
 from fractions import Fraction
-from ipaddress import ip_address
+from ipaddress import ip_address, ip_network
 from pathlib import PurePosixPath
 from zlib import crc32
 
+import msgspec
 import pytest
 
 from mapreduce import Dataset, Job, partition_of
@@ -151,6 +152,22 @@ def test_small_address_of_a_class_does_not_decide_the_partition(monkeypatch):
     assert portable_hash(Typed(7, "")) == portable_hash((7,))
 
 
+def test_large_number_that_a_hash_computes_does_not_separate_equal_keys():
+    class Isbn(Account):
+        def __hash__(self):
+            return hash(int(self.id))
+
+    assert portable_hash(Isbn("9780140449136", "new")) == portable_hash(Isbn("9780140449136", ""))
+
+
+def test_struct_is_partitioned_by_what_equal_keys_share():
+    class Tag(msgspec.Struct, frozen=True):
+        name: object
+
+    assert portable_hash(Tag("a")) == crc32(written(Tag("a")))
+    assert portable_hash(Tag(Caseless("a"))) == portable_hash(Tag(Caseless("A")))
+
+
 def test_cached_hash_does_not_change_the_partition():
     class Cached(Account):
         def __hash__(self):
@@ -199,8 +216,9 @@ def test_hash_that_attrs_has_cached_does_not_decide_the_partition():
     assert portable_hash(Tag(None)) == crc32(written(Tag(None)))
 
 
-def test_ipv6_addresses_are_spread():
-    addresses = (ip_address(f"2001:db8::{number}") for number in range(100))
+@pytest.mark.parametrize("parse", [ip_address, ip_network])
+def test_ipv6_addresses_are_spread(parse):
+    addresses = (parse(f"2001:db8::{number}") for number in range(100))
     assert {partition_of(address, 4) for address in addresses} == {0, 1, 2, 3}
 
 
