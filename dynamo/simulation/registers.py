@@ -258,12 +258,13 @@ def _is_read_at_last(world: World, reader: RegisterClient, key: str) -> bool:
     Retries are needed because a node whose disk was swapped does not vote in Paxos for some
     rounds of anti-entropy.
     """
-    for _ in range(30):
+    for attempt in range(30):
         reader.read(key)
         world.clock.run(until=lambda: reader.verdict is not None)
         if reader.verdict is Verdict.YES:
             return True
-        _give_up_records(world, reader.name, key)
+        if attempt == 20:
+            _give_up_records(world, reader.name, key)
     return False
 
 
@@ -273,11 +274,13 @@ def _give_up_records(world: World, sender: str, key: str) -> None:
     That is so if one owner's record is corrupt, another has lost its disk, and the third is behind.
     """
     owners = {name: node for name in world.owners(key) if (node := world.machines[name].node)}
-    states = {node.bootstrap.completeness(node.view.partition_of(key)) for node in owners.values()}
-    if {Completeness.LACKING, Completeness.BEHIND} <= states:
-        for name, node in owners.items():
+    partition = next(iter(owners.values())).view.partition_of(key)
+    states = {name: node.bootstrap.completeness(partition) for name, node in owners.items()}
+    for name, node in owners.items():
+        others = {state for other, state in states.items() if other != name}
+        if others == {Completeness.LACKING, Completeness.BEHIND}:
             for record in node.corruption.keys:
-                if record.startswith(RECORDS):
+                if record.startswith(RECORDS) and node.view.partition_of(record) == partition:
                     world.network.send(Envelope(sender, name, DropCorrupt(0, record)))
 
 

@@ -73,6 +73,7 @@ def test_give_up_command_drops_a_value_without_an_intact_copy(tmp_path: Path) ->
             assert client.get("hurt").value == b"newer"
     finally:
         ClusterProcesses(config).down(say=lambda line: None)
+    assert "dropped 1 corrupt copies on request" in log_of(config, "n1")
 
 
 @pytest.mark.long
@@ -95,7 +96,6 @@ def test_give_up_command_that_status_prints_drops_a_paxos_record(tmp_path: Path)
             assert client.get("count").value == b"2"
     finally:
         ClusterProcesses(config).down(say=lambda line: None)
-    assert "dropped 1 corrupt copies on request" in log_of(config, "n1")
 
 
 @pytest.mark.slow
