@@ -62,18 +62,23 @@ class ProgramValues:
         The program's own imports have made the same changes, but it may have made others since.
         """
         after = _folder_and_variables()
-        changed = [key for key in before if after.get(key) != before[key]]
+        changed = tuple(key for key in before if after.get(key) != before[key])
         if not changed:
             return
         _set_folder_and_variables(after | before)
         if self._env.reads:
-            fresh = fresh_import.trees(self._contents, _folder_and_variables)
+            fresh = fresh_import.trees(self._contents, _values_of, changed)
             common = {key: before[key] for key in changed if fresh.get(key) == after.get(key)}
             _set_folder_and_variables(after | common)
 
 
 def _folder_and_variables() -> dict[bytes, bytes]:
     return of_python.environment | {_FOLDER: os.fsencode(current_folder())}
+
+
+def _values_of(keys: tuple[bytes, ...]) -> dict[bytes, bytes]:
+    """Return only these entries, because the answer of a fresh import is written to a file."""
+    return {key: value for key, value in _folder_and_variables().items() if key in keys}
 
 
 def _set_folder_and_variables(values: dict[bytes, bytes]) -> None:
