@@ -263,7 +263,7 @@ def _is_read_at_last(world: World, reader: RegisterClient, key: str) -> bool:
         world.clock.run(until=lambda: reader.verdict is not None)
         if reader.verdict is Verdict.YES:
             return True
-        if attempt == 20:
+        if attempt == 20:  # the nodes have had time to repair whatever they can
             _give_up_records(world, reader.name, key)
     return False
 
